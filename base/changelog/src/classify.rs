@@ -9,8 +9,8 @@
 //! 5. the first byte is zero, which no batch has, and something follows: the header was never written, a tear as in 4;
 //! 6. anything else is bytes that were written and have changed since: damage.
 //!
-//! Some damage looks like a tear: a whole sector of the last batch that turned to zeros after its flush, or a flipped bit
-//! in a last batch whose payload contains 512 aligned zeros. A last batch that vanished completely leaves no trace. Only
+//! Some damage looks like a tear: a whole sector of the last batch that turned to zeros after its flush, or several flipped
+//! bits in a last batch whose payload contains 512 aligned zeros. A last batch that vanished completely leaves no trace. Only
 //! other records reveal these cases: the committed index in the hard state, the state's applied index, and the peers. If a
 //! disk tears inside sectors and leaves garbage instead of zeros, the tear is reported as damage. This mistake is safe, since
 //! damage only stops the node from voting.

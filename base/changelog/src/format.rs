@@ -32,9 +32,9 @@ pub const MAX_BATCH_BYTES: usize = 8 << 20;
 
 const SEGMENT_MAGIC: &[u8; 6] = b"FSHLOG";
 const BATCH_MAGIC: &[u8; 4] = b"FBAT";
-const SEGMENT_MARK: &[u8; 4] = b"SEG\xE7";
-const HEADER_MARK: &[u8; 4] = b"HDR\xE7";
-const TRAILER_MARK: &[u8; 4] = b"END\xE7";
+pub(crate) const SEGMENT_MARK: &[u8; 4] = b"SEG\xE7";
+pub(crate) const HEADER_MARK: &[u8; 4] = b"HDR\xE7";
+pub(crate) const TRAILER_MARK: &[u8; 4] = b"END\xE7";
 pub(crate) const BATCH_HEADER: usize = 48;
 pub(crate) const RECORD_HEADER: usize = 28;
 pub(crate) const TRAILER: usize = 8;

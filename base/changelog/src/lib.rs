@@ -13,6 +13,7 @@ mod batch;
 mod catalogue;
 mod chain;
 mod classify;
+mod correct;
 mod disk;
 mod error;
 mod files;

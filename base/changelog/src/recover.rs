@@ -1,7 +1,7 @@
 //! Recovery: replays the segments when the log is opened, and reports what it found. It writes nothing.
 //!
 //! The log is append-only. Truncations and purges are records in it, and the header of a new segment names the damaged part
-//! that was discarded before it. No written byte changes, so a crash cannot bring truncated entries back.
+//! that was discarded before it. Nothing is written over, so a crash cannot bring truncated entries back.
 
 use crate::batch::{Kind, Records};
 use crate::catalogue::Catalogue;
@@ -13,7 +13,7 @@ use crate::mark::FailureMark;
 use crate::reader::ReadBuffer;
 use crate::segment::{Segment, SegmentFile};
 use farshore_types::{GroupId, RaftIndex};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Damage inside the log (law 24). The entries before `index` are intact.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +38,8 @@ pub struct TornTail {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
     pub torn: Option<TornTail>,
+    /// The segments in which a flipped bit was corrected, once for each bit.
+    pub corrected: Vec<PathBuf>,
     /// While the log is damaged the node has no vote. Appends are refused until `discard_untrusted` (law 24).
     pub damage: Option<Damage>,
     /// An earlier run recorded a failed write or flush (law 24). The log ends at its last flush, and appends are refused until
@@ -60,6 +62,15 @@ pub(crate) struct Replay {
     pub untrusted: Option<(Damage, SegmentOffset)>,
     /// Whether the failure mark, and not damage, ended the replay.
     pub marked: bool,
+}
+
+impl Replay {
+    /// The segment and the offset of the first bytes that could not be read.
+    pub fn unreadable(&self) -> Option<(&Path, u64)> {
+        let damage =
+            self.untrusted.as_ref().filter(|_| !self.marked).map(|(damage, _)| (damage.segment.as_path(), damage.offset));
+        damage.or(self.torn.as_ref().map(|torn| (torn.segment.as_path(), torn.offset)))
+    }
 }
 
 /// The position where a replay had to stop: an index into the list of segments, and a byte offset.

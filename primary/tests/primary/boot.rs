@@ -75,7 +75,8 @@ impl Directory {
 
 fn flip(path: &Path, at: usize) {
     let mut bytes = fs::read(path).unwrap();
-    bytes[at] ^= 1;
+    // The log would correct a single bit.
+    bytes[at] ^= 3;
     fs::write(path, bytes).unwrap();
 }
 

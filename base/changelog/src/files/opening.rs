@@ -2,6 +2,7 @@
 
 use super::{LogFiles, Options, Spare};
 use crate::batch::BatchBuilder;
+use crate::correct::correct;
 use crate::disk::Disk;
 use crate::error::LogError;
 use crate::format::{MIN_SEGMENT_BYTES, SECTOR, SegmentOffset};
@@ -16,7 +17,7 @@ use std::sync::Arc;
 const ZEROS: usize = 64 << 10;
 
 impl LogFiles {
-    /// Opens the log in `dir`, or creates it. Drops and reports a torn tail; reports damage.
+    /// Opens the log in `dir`, or creates it. Corrects flipped bits, drops a torn tail, and reports both and other damage.
     pub fn open(dir: &Path, options: Options, disk: Arc<dyn Disk>) -> Result<(LogFiles, Recovered), LogError> {
         if options.segment_bytes < MIN_SEGMENT_BYTES || !options.segment_bytes.is_multiple_of(SECTOR as u64) {
             let rule = "a multiple of 512 and at least 2560";
@@ -25,7 +26,7 @@ impl LogFiles {
         disk.create_dir_all(dir).map_err(|error| LogError::io("create", dir, &error))?;
         segment::remove_leftovers(disk.as_ref(), dir)?;
         let mark = FailureMarkFile::open(disk.clone(), dir)?;
-        let found = segment::find(disk.as_ref(), dir, options.group)?;
+        let mut found = segment::find(disk.as_ref(), dir, options.group)?;
         let mut files = LogFiles {
             disk,
             dir: dir.to_owned(),
@@ -50,7 +51,16 @@ impl LogFiles {
             files.add_segment(None, 0)?;
         } else {
             let marked_at = files.mark.load().map(|mark| mark.position());
-            let replay = replay(&found, &options, marked_at)?;
+            // Each round but the last makes one more header or batch readable.
+            let replay = loop {
+                let replay = replay(&found, &options, marked_at)?;
+                let Some((path, offset)) = replay.unreadable() else { break replay };
+                if !correct(found.iter().find(|segment| segment.path == path).expect("it was replayed"), offset)? {
+                    break replay;
+                }
+                recovered.corrected.push(path.to_owned());
+                found = segment::find(files.disk.as_ref(), dir, options.group)?;
+            };
             recovered.torn = replay.torn;
             let damage = replay.untrusted.as_ref().filter(|_| !replay.marked);
             recovered.damage = damage.map(|(damage, _)| damage.clone());

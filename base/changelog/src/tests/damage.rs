@@ -99,14 +99,41 @@ fn law_24_a_lost_sector_is_damage_if_a_later_batch_was_written_after_its_flush()
 }
 
 #[test]
-fn law_24_a_flipped_bit_in_any_written_byte_is_damage() {
+fn law_24_one_flipped_bit_in_any_written_byte_is_corrected() {
+    let whole = sample();
+    // Damage beside a sector of zeros looks like a torn write.
+    let (mut files, _) = open(&whole, 4096);
+    files.append(&[(RaftIndex(10), Arc::from([0; 2 * SECTOR]))]).unwrap();
+    files.sync().unwrap();
+    let wanted = everything(&files);
+    drop(files);
+    for path in whole.segments() {
+        let bytes = whole.bytes(&path);
+        for at in 0..used(&bytes) {
+            let disk = whole.copy();
+            disk.flip(&path, at, 1 << (at % 8));
+            let (files, recovered) = open(&disk, 2560);
+            let place = format!("{} at {at}", path.display());
+            assert_eq!((recovered.corrected, recovered.torn, recovered.damage), (vec![path.clone()], None, None), "{place}");
+            assert_eq!(everything(&files), wanted, "{place}");
+            assert_eq!(disk.crash(|| false).bytes(&path), bytes, "{place}");
+        }
+    }
+    let disk = whole.copy();
+    disk.segments().iter().for_each(|path| [20, SECTOR + 9, SECTOR + 90].into_iter().for_each(|at| disk.flip(path, at, 1)));
+    let (files, recovered) = open(&disk, 2560);
+    assert_eq!((everything(&files), recovered.corrected.len()), (wanted, 3 * disk.segments().len()));
+}
+
+#[test]
+fn law_24_two_flipped_bits_in_any_written_byte_are_damage() {
     let whole = sample();
     for path in whole.segments() {
         let bytes = whole.bytes(&path);
         let sealed = Some(&path) != whole.segments().last();
         for at in 0..bytes.len() {
             let disk = whole.copy();
-            disk.flip(&path, at, 1 << (at % 8));
+            disk.flip(&path, at, 3 << (at % 7));
             let (mut files, recovered) = open(&disk, 2560);
             let place = format!("{} at {at}", path.display());
             let read = everything(&files);
@@ -141,7 +168,7 @@ fn law_24_damage_is_passed_over_only_if_no_needed_entry_is_lost() {
     for ((path, at), end) in batches.iter().zip(ends) {
         for (needed_from, byte) in (0..=10).flat_map(|needed_from| [(needed_from, 5), (needed_from, 100)]) {
             let disk = whole.copy();
-            disk.flip(path, at + byte, 1);
+            disk.flip(path, at + byte, 3);
             let options = Options { needed_from: RaftIndex(needed_from), ..options(2560) };
             let open = || LogFiles::open(dir(), options, Arc::new(disk.clone())).unwrap();
             let (mut files, recovered) = open();
@@ -160,7 +187,7 @@ fn damaged_in_the_middle() -> (MemDisk, Damage) {
     let disk = sample();
     let path = disk.segments()[0].clone();
     let bytes = disk.bytes(&path);
-    disk.flip(&path, used(&bytes) - SECTOR + 60, 4);
+    disk.flip(&path, used(&bytes) - SECTOR + 60, 6);
     let (files, recovered) = open(&disk, 2560);
     let damage = recovered.damage.unwrap();
     assert!(damage.index.0 > 0 && damage.index.0 < 8);
@@ -231,7 +258,7 @@ fn damage_that_appears_while_running_is_an_error_of_the_read() {
     let disk = sample();
     let (files, _) = open(&disk, 2560);
     let path = disk.segments()[0].clone();
-    disk.flip(&path, SECTOR + 100, 1);
+    disk.flip(&path, SECTOR + 100, 3);
     let error = files.read(RaftIndex(0)..RaftIndex(10), usize::MAX).unwrap_err();
     assert!(matches!(error, LogError::Damaged { .. }), "{error}");
 }

@@ -151,7 +151,7 @@ fn law_24_a_damaged_log_refuses_appends_until_the_damage_is_given_up() {
     answer(&append(&log, entries(0..2))).unwrap();
     answer(&append(&log, entries(2..4))).unwrap();
     drop(log);
-    disk.flip(&disk.segments()[0], 600, 1);
+    disk.flip(&disk.segments()[0], 600, 3);
     let log = start(&disk);
     assert!(matches!(answer(&append(&log, entries(0..1))), Err(LogError::Damaged { .. })));
     let (done, receive) = ticket();

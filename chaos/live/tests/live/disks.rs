@@ -75,7 +75,8 @@ fn segment(world: &World, node: &str) -> PathBuf {
 
 fn flip(path: &std::path::Path, at: usize) {
     let mut bytes = fs::read(path).unwrap();
-    bytes[at] ^= 4;
+    // The log would correct a single bit.
+    bytes[at] ^= 6;
     fs::write(path, bytes).unwrap();
 }
 

@@ -36,6 +36,9 @@ impl LogDirectory {
         let found = DiskLog::inspect(&self.path, &self.disk)?;
         let given_up = self.reset_if_lost(&found)?;
         let (log, recovered) = self.open_files()?;
+        for segment in &recovered.corrected {
+            tracing::error!("a flipped bit in {} was corrected; check this machine's disk and memory", segment.display());
+        }
         if let Some(torn) = &recovered.torn {
             tracing::info!(?torn, "the log ended in an incomplete batch, which was never acknowledged");
         }

@@ -160,10 +160,30 @@ fn law_24_damage_that_crashes_a_node_does_so_only_until_its_state_is_rebuilt() {
     assert_eq!(get(&world, "second"), b"second");
 }
 
-/// Stops everything, and flips a bit in the batch of the log that has this text.
+/// Flips two bits in the batch of the log that has this text, which is more than can be corrected.
+fn flip_twice(world: &World, text: &str) {
+    flip_text(&segment(world, "use-a"), text, 0, |_, at| Some(at - 1));
+    flip_text(&segment(world, "use-a"), text, 0, |_, at| Some(at));
+}
+
 fn damage_log(world: &World, text: &str) {
     world.down();
-    flip_text(&segment(world, "use-a"), text, 0, |_, at| Some(at));
+    flip_twice(world, text);
+}
+
+#[test]
+fn law_24_a_lone_node_corrects_flipped_bits_in_its_last_batch_and_in_a_header_after_a_reboot() {
+    let world = world_of(1);
+    world.down();
+    let path = segment(&world, "use-a");
+    flip_text(&path, "second", 0, |_, at| Some(at));
+    flip_text(&path, "FSHLOG", 3, |_, at| Some(at + 24));
+    flip_text(&path, "END", 5, |bytes, at| bytes[at + 4..].starts_with(&[0; 8]).then_some(at - 20));
+    forget_boot(&world, "use-a");
+    world.up();
+    assert!(log_of(&world, "use-a").contains("was corrected"));
+    assert_eq!(get(&world, "second"), b"second");
+    wait_mirrored(&world, 1);
 }
 
 #[test]
@@ -198,7 +218,7 @@ fn law_24_a_lone_node_that_reads_a_damaged_entry_for_its_mirror_goes_on_and_send
     world.kill_node("use-a");
     let _primary = Alone::start(&world, "use-a");
     put(&world, "later", b"later");
-    flip_text(&segment(&world, "use-a"), "missed", 0, |_, at| Some(at));
+    flip_twice(&world, "missed");
     let _mirror = Alone::start(&world, "euw-a");
     wait_logged(&world, "use-a", REPAIRED);
     wait_logged(&world, "euw-a", "the snapshot has arrived");

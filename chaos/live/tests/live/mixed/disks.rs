@@ -14,7 +14,7 @@ use farshore_live::world::{SOON, stand};
 use farshore_live::{Mount, MountSpec, wait_for};
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// A process repairs a group so often in an hour.
 const REPAIRS_MAX: usize = 3;
@@ -105,17 +105,21 @@ pub fn flip_state(run: &mut Run) {
     check_healed(&run.site);
 }
 
-/// The bit flips in an entry that the node has applied, while it is down.
+/// One bit flips in an entry that the node has applied, while it is down. Or two do, which is more than the log corrects.
 pub fn flip_log(run: &mut Run) {
     run.under_load(|stage| {
         let (site, marked, region) = (stage.site, Marked::make(stage), any_region(stage));
         let node = stage.random.pick(&site.nodes(region)).0.clone();
-        // A lone node does not start if its last batch is damaged.
-        fs::create_dir(site.inspect().join(&marked.home).join("later")).unwrap();
+        let bits = 1 + stage.random.below(2) as usize;
+        // A lone node does not start if its last batch is beyond correction.
+        if bits > 1 {
+            fs::create_dir(site.inspect().join(&marked.home).join("later")).unwrap();
+        }
         site.wait_recoverable();
         site.world.kill_node(&node);
         let (segments, bit) = (marked.files_of(site, &node).join("log/segments"), stage.random.below(8) as u8);
-        let flip = |segment: fs::DirEntry| flip_copies(&segment.path(), &marked.name, bit, |_, at| Some(at));
+        let flip_at = |path: &Path, before: usize| flip_copies(path, &marked.name, bit, |_, at| Some(at - before));
+        let flip = |segment: fs::DirEntry| (0..bits).rev().map(|before| flip_at(&segment.path(), before)).sum::<usize>();
         let flips: usize = fs::read_dir(segments).unwrap().flatten().map(flip).sum();
         site.tell(format_args!("{flips} bits flip in the log of {node}"));
         site.start_all();
