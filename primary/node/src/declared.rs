@@ -1,6 +1,7 @@
 //! Configures a whole node from the topology that declares it.
 
 use crate::bucket_witness::BucketWitness;
+use crate::place::Place;
 use crate::witness::WitnessConfig;
 use crate::zones::Placement;
 use crate::{BackgroundTask, MirrorConfig, RunConfig, layout};
@@ -253,10 +254,10 @@ fn config_of(deployment: &Deployment, this_node: NodeInRegion<'_>, id: NodeId, d
     };
     let examiner = Some(examiner(deployment, &node.name));
     let (tls, settings) = (deployment.identity()?, hosts::settings(&deployment.topology, node));
-    let (audit, scrub, deployment) = (volume.audit, volume.scrub, deployment.clone());
+    let (audit, scrub, deployment, files) = (volume.audit, volume.scrub, deployment.clone(), directory.clone());
     let companion: BackgroundTask = Arc::new(move |node: Arc<farshore_primary::Node>| {
         node.set_scrub(scrub);
-        let owner = crate::owner::run(deployment.clone(), node.clone());
+        let owner = crate::owner::run(deployment.clone(), node.clone(), Place::enter(node.clone(), &files));
         Box::pin(join(owner, crate::backup::upload::run(deployment.clone(), node)).map(drop))
     });
     Ok(RunConfig {

@@ -104,8 +104,8 @@ impl Running {
         if let Some(placement) = placement {
             placement.link(&node, tls.clone());
         }
-        let companion = companion.map(|companion| tokio::spawn(companion(node.clone())));
         farshore_mirror::spawn(&node, Arc::new(GrpcUpstream::new(tls, &node)), mirror);
+        let companion = companion.map(|companion| tokio::spawn(companion(node.clone())));
         Ok(Running { group: Group { node, host, settings: settings.into() }, directory, companion })
     }
 

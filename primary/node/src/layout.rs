@@ -21,6 +21,8 @@ const REMOVED: &str = "node.removed";
 pub const AUDIT: &str = "audit";
 /// The file of a group's [`farshore_primary::clock::ClockHistory`].
 pub const CLOCK: &str = "clock";
+/// Names the [place](crate::place) in which a group has last run.
+pub(crate) const PLACE: &str = "place";
 /// Exists from the start of a group until it has verified its state, or stops. Damage in LMDB's own structures can crash the process, so a
 /// start that finds this file rebuilds the state.
 pub const UNVERIFIED: &str = "state/unverified";
@@ -78,7 +80,7 @@ pub fn finish_removal(directory: &Path) -> io::Result<()> {
 }
 
 fn clear(directory: &Path) -> io::Result<()> {
-    for path in PARTS.into_iter().chain([AUDIT, CLOCK]).map(|part| directory.join(part)) {
+    for path in PARTS.into_iter().chain([AUDIT, CLOCK, PLACE]).map(|part| directory.join(part)) {
         unless_gone(if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) })?;
     }
     fs::File::open(directory)?.sync_all()?;

@@ -11,6 +11,7 @@ mod group;
 mod groups;
 mod layout;
 mod owner;
+mod place;
 mod zones;
 
 pub use declared::{Volumes, configure, configure_volumes, find_node};

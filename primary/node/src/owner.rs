@@ -7,8 +7,11 @@
 //! An earlier leader never answers, because each write follows a proof of the lead. So a restart, an election and a move to another machine
 //! cost only that wait, and an answer proves that a copy runs. A primary halts if the owner answers it, or if the last owner had entries that
 //! it lacks. Only an owner publishes its position, so no copy can halt the original in this way.
+//!
+//! A primary in a new [`Place`] also serves nobody until a copy would have answered. So a clone writes nothing beside its original.
 
 use crate::declared::read_again;
+use crate::place::Place;
 use farshore_control::Deployment;
 use farshore_control::internal::deployment::storage::{open_bucket, read_identity};
 use farshore_objects::{Bucket, BucketError};
@@ -51,8 +54,29 @@ struct Claim {
     mark: Option<Mark>,
 }
 
+fn round_of(node: &Node) -> Duration {
+    (node.config.session_lease / ROUNDS_PER_LEASE).clamp(ROUND_MIN, ROUND_MAX)
+}
+
 /// Never returns.
-pub async fn run(deployment: Deployment, node: Arc<Node>) {
+pub async fn run(deployment: Deployment, node: Arc<Node>, place: Place) {
+    tokio::join!(claim_while_leading(&deployment, &node, &place), settle_as_follower(&node, &place));
+}
+
+/// A node that has followed others for as long as a claim takes needs no claim of its own, so its later election delays nobody.
+async fn settle_as_follower(node: &Node, place: &Place) {
+    let mut since = Instant::now();
+    while place.is_new() {
+        if node.consensus.is_leader() || node.consensus.leader().await.is_none() {
+            since = Instant::now();
+        } else if since.elapsed() > round_of(node) + REQUESTS_WITHIN {
+            place.settle();
+        }
+        sleep(POLL_EVERY).await;
+    }
+}
+
+async fn claim_while_leading(deployment: &Deployment, node: &Node, place: &Place) {
     let lead = || Some(node.consensus.progress()).filter(|progress| progress.leads).map(|progress| progress.vote);
     loop {
         *node.ownership() = Ownership { is_in_doubt: true, ..Ownership::default() };
@@ -64,7 +88,7 @@ pub async fn run(deployment: Deployment, node: Arc<Node>) {
             }
         };
         tokio::select! {
-            _ = Claimant::new(&deployment, &node).keep_claiming() => {}
+            _ = Claimant::new(deployment, node).keep_claiming(place) => {}
             () = is_over => {}
         }
     }
@@ -95,8 +119,7 @@ struct Claimant<'a> {
 
 impl<'a> Claimant<'a> {
     fn new(deployment: &'a Deployment, node: &'a Node) -> Claimant<'a> {
-        let (round, own) =
-            ((node.config.session_lease / ROUNDS_PER_LEASE).clamp(ROUND_MIN, ROUND_MAX), (None, Uuid(node.host.random())));
+        let (round, own) = (round_of(node), (None, Uuid(node.host.random())));
         Claimant { deployment, node, round, opened: None, own, answered: None, is_owner: false, is_alone: false, copy: None }
     }
 
@@ -104,16 +127,21 @@ impl<'a> Claimant<'a> {
         self.round * ROUNDS_UNANSWERED + REQUESTS_WITHIN
     }
 
-    async fn keep_claiming(mut self) -> Infallible {
+    async fn keep_claiming(mut self, place: &Place) -> Infallible {
         let began = Instant::now();
         loop {
-            let failure = self.claim().await.err();
+            let (asked, failure) = (Instant::now(), self.claim().await.err());
+            // A bucket that fails must not keep a primary from serving.
+            let is_unanswered = self.answered.map_or(began, |(_, at)| at) + self.round + REQUESTS_WITHIN <= asked;
+            if is_unanswered && (failure.is_none() || self.copy.is_none()) {
+                place.settle();
+            }
             self.opened.take_if(|_| failure.is_some());
             let is_new = !self.is_owner && began.elapsed() < self.wait();
             let trouble = failure.filter(|_| !self.is_alone && !is_new).map(|error| error.to_string());
             *self.node.ownership() = Ownership { is_in_doubt: !self.is_alone, copy: self.copy.clone(), trouble };
             // A copy should learn soon that it is one.
-            sleep(if is_new { ROUND_MIN } else { self.round }).await;
+            sleep(if is_new || place.is_new() { ROUND_MIN } else { self.round }).await;
         }
     }
 

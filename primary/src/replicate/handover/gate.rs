@@ -31,6 +31,8 @@ pub struct Gate {
     halted: Option<(Rank, Evidence)>,
     /// Whether the cluster is going back to `recoverable`. It can record what that undoes only while nobody writes.
     pub goes_back: bool,
+    /// Whether the node has started in a new place, and does not know yet whether its original runs elsewhere.
+    pub may_be_copy: bool,
 }
 
 impl Gate {
@@ -44,6 +46,7 @@ impl Gate {
             lease: has_witness.then_some((0, 0)),
             halted: None,
             goes_back: false,
+            may_be_copy: false,
         }
     }
 
@@ -120,6 +123,11 @@ impl Gate {
         }
         if self.goes_back {
             return Some("it is going back to the last state whose blocks are all in its bucket");
+        }
+        if self.may_be_copy {
+            return Some(
+                "it has started after a reboot or on a copy of its disks, and asks its bucket whether it runs elsewhere too",
+            );
         }
         if let Some((failovers, until)) = self.lease {
             return (failovers != epoch.failovers || now >= until)

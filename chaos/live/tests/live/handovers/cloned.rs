@@ -84,7 +84,6 @@ fn law_19_a_clone_deletes_nothing_and_both_say_so_until_it_stops() {
     let twins = Twins::start();
     twins.run("original", "mkdir new; for n in $(seq 20); do echo $n >new/$n; done; farshore cp -r new demo:/new");
     let blocks = twins.blocks();
-    // The clone may serve for a moment.
     twins.run(
         "clone",
         "farshore up || true; farshore rm demo:/both --timeout 2s || true
@@ -97,7 +96,7 @@ fn law_19_a_clone_deletes_nothing_and_both_say_so_until_it_stops() {
         twins.wait_fails(host, "doctor", COPIED);
     }
     twins.wait_fails("clone", "destroy demo --confirm demo --force", "was not destroyed");
-    assert!(twins.blocks().is_superset(&blocks));
+    assert_eq!(twins.blocks(), blocks);
     assert_eq!(twins.run("original", "farshore cp -r demo:/new back >&2; diff -r new back; farshore cat demo:/both"), "both\n");
 
     twins.run("clone", "farshore down");
@@ -128,4 +127,26 @@ fn law_19_a_host_that_is_restarted_or_moved_is_no_clone() {
     twins.run("clone", "farshore up");
     twins.remove("clone", "later", 0);
     twins.wait_well("clone");
+}
+
+#[test]
+fn law_19_of_two_copies_that_start_together_none_serves_until_the_other_has_stopped() {
+    let twins = Twins::start();
+    // The original's files are copied too, as a reboot would make them new to it.
+    twins.run("original", "farshore down; rm -r ../clone/dir; cp -a dir ../clone/; mv dir old; cp -a old dir");
+    let blocks = twins.blocks();
+    std::thread::scope(|scope| {
+        for host in ["original", "clone"] {
+            let twins = &twins;
+            scope.spawn(move || {
+                twins.run(host, "farshore up >up.log 2>&1 &");
+                twins.wait_fails(host, "status --check", COPIED);
+                twins.run(host, "if echo own | farshore cp - demo:/own --timeout 2s; then exit 1; fi");
+            });
+        }
+    });
+    assert_eq!(twins.blocks(), blocks);
+    twins.run("clone", "farshore down");
+    twins.run("original", "farshore up; echo own | farshore cp - demo:/own");
+    twins.wait_well("original");
 }
