@@ -93,9 +93,13 @@ pub(crate) fn promise(txn: &mut LocalTxn<'_>, floor: LogIndex, lineage: &Lineage
 /// The version from which on a cluster has [`lacking_failover`].
 pub const LACKING_FAILOVER_SINCE: u32 = 4;
 
-/// The count of the last failover to this cluster, if that has kept entries whose blocks its bucket lacked. The uncopied intervals tell
-/// that only until the floor has passed them.
+/// The count of the last failover to this cluster, if that may have kept entries whose blocks its bucket lacked. The uncopied intervals tell
+/// that only until the floor has passed them. Nothing is known of a failover below [`LACKING_FAILOVER_SINCE`], so that counts too.
 pub fn lacking_failover(kv: &dyn KvRead) -> Result<Option<u32>, StorageError> {
+    let header = farshore_meta::header(kv)?;
+    if header.version < LACKING_FAILOVER_SINCE {
+        return Ok(Some(header.lineage.rank().failovers).filter(|failovers| *failovers > 0));
+    }
     Ok(rows::get(kv, prefix::LACKING_FAILOVER)?.flatten())
 }
 

@@ -29,8 +29,8 @@ const ONCE_MORE: Duration = Duration::from_secs(1);
 const NEEDS_FORCE: &str = "it is the primary, and going back to `recoverable` also undoes all that was written since its failover; \
                            add --force to do that";
 /// Why a primary does not go back any more.
-const PAST_RETURN: &str = "`recoverable` has passed its failover --at metadata, because all blocks that it lacked were overwritten, \
-                           removed or copied since";
+const PAST_RETURN: &str =
+    "`recoverable` has passed its failover, because any blocks that it lacked were overwritten, removed or copied since";
 
 /// The options of [`Deployment::failover`]. It needs either `confirm_dead` or `accept_divergence`.
 #[derive(Clone, Debug)]

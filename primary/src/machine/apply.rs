@@ -12,7 +12,7 @@ use crate::machine::{history, losses};
 use farshore_changelog::{Offer, Verdict, extend, judge};
 use farshore_meta::kv::{KvRead, KvWrite, StorageError};
 use farshore_meta::{Applied, Changes, Event, Stamped};
-use farshore_syncer::{self as syncer, Home, LocalOutcome, LocalTxn, RegionLedgers};
+use farshore_syncer::{self as syncer, Home, LocalOp, LocalOutcome, LocalTxn, RegionLedgers};
 use farshore_types::{ClusterId, Control, Lineage, LogIndex, RaftIndex, Setting, SharedBody, SharedEntry, VolumeRecord};
 
 /// An error that stops the node: its storage failed, or it does not understand an entry of the log (laws 4, 5).
@@ -185,6 +185,13 @@ fn apply_entry(
     let chain = extend(&header.chain, index, canonical);
     let planted = crate::plant::without_replies(kv, entry)?;
     let stamped = Stamped { index, chain, entry: planted.as_ref().unwrap_or(entry), known: own.machine };
+    if header.version < syncer::LACKING_FAILOVER_SINCE
+        && matches!(entry.body, SharedBody::Control(Control::Version(version)) if version >= syncer::LACKING_FAILOVER_SINCE)
+        && let lacking @ Some(_) = syncer::lacking_failover(kv)?
+    {
+        // From now on the row says what the version has said so far.
+        syncer::apply_local(&mut LocalTxn::new(kv), &LocalOp::LackingFailover(lacking), header.index, &header.lineage)?;
+    }
     let mut ledgers = RegionLedgers::default();
     let mut applied = farshore_meta::apply_shared_with(kv, &stamped, &mut ledgers)?;
     local::set_position(kv, index, Position { raft: at, time: entry.time, chain })?;

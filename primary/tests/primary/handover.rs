@@ -174,6 +174,25 @@ fn laws_14_and_22_a_start_rewinds_only_what_is_recorded_and_not_below_the_floor(
 }
 
 #[test]
+fn law_20_a_failover_below_version_4_may_have_lacked_blocks_also_after_the_raise() {
+    let version = |version| SharedBody::Control(Control::Version(version));
+    let (mut us, mut eu) = (Cluster::new(US), Cluster::new(EU));
+    us.start(1, Slot::of(US, 0).unwrap());
+    us.shared(version(2));
+    us.shared(SharedBody::Control(Control::Format(crate::cluster::volume())));
+    us.shared(version(3));
+    eu.catch_up(&us);
+    eu.record(COMMON);
+    eu.accepts(&eu.start_entry(FAILOVER));
+    for (mut cluster, lacking) in [(us, None), (eu, Some(1))] {
+        assert_eq!(cluster.read(farshore_syncer::lacking_failover), lacking);
+        cluster.shared(version(4));
+        assert_eq!(cluster.read(|kv| Ok(farshore_meta::header(kv)?.version)), 4);
+        assert_eq!(cluster.read(farshore_syncer::lacking_failover), lacking);
+    }
+}
+
+#[test]
 fn law_20_a_promoted_cluster_keeps_the_newest_keyring_and_a_returning_one_does_not() {
     let keyring = |key: u8| {
         let wrapped = vec![WrappedKey { fingerprint: [key; 32], bytes: vec![key] }];
