@@ -230,12 +230,13 @@ impl ClientRegistry {
         self.inner().clients.get_mut(&session).map(change);
     }
 
-    /// Counts a client's requests.
-    pub(super) fn count(&self, session: SessionId, more: Activity) {
+    /// Counts a client's requests, and notes the highest id of the queries among them, or 0.
+    pub(super) fn count(&self, session: SessionId, more: Activity, last_query: u64) {
         let mut inner = self.inner();
         inner.meter.count(self.host.boot_us(), more);
         if let Some(client) = inner.clients.get_mut(&session) {
             client.activity.count(more);
+            client.last_query = client.last_query.max(last_query);
         }
     }
 

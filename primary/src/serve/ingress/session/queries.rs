@@ -16,10 +16,8 @@ use farshore_wire::{decode, encode};
 use std::sync::Arc;
 
 pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, queries: v1::Queries) -> Result<(), Refused> {
-    node.registry.count(client.session, Activity { queries: queries.queries.len() as u64, ..Activity::default() });
-    node.registry.amend(client.session, |client| {
-        client.last_query = queries.queries.iter().map(|asked| asked.id).fold(client.last_query, u64::max);
-    });
+    let last = queries.queries.iter().map(|asked| asked.id).max().unwrap_or(0);
+    node.registry.count(client.session, Activity { queries: queries.queries.len() as u64, ..Activity::default() }, last);
     for asked in queries.queries {
         if !asked.meeting.is_empty() {
             meet(node, client, asked.id, decode(&asked.meeting).map_err(invalid)?)?;

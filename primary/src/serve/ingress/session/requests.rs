@@ -31,7 +31,7 @@ pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, frame: v1::Reques
             .zip(all)
             .for_each(|(place, queued)| place.send(queued));
     }
-    node.registry.count(client.session, Activity { changes, written_bytes: written, ..Activity::default() });
+    node.registry.count(client.session, Activity { changes, written_bytes: written, ..Activity::default() }, 0);
     Ok(())
 }
 
