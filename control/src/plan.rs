@@ -164,7 +164,7 @@ impl Deployment {
         let status = running.status().await?;
         let regions = difference.volumes.iter().flat_map(|running| running.volume.present());
         let observer = deployment.observer(None)?;
-        let mut vacant = join_all(deployment.topology.clusters().map(|region| observer.vacancies(region))).await.concat();
+        let mut vacant = join_all(observer.caller.responsive_clusters().map(|region| observer.vacancies(region))).await.concat();
         vacant.retain(|name| running.topology.node(name).is_some());
         Ok(Comparison::Plan(Plan {
             vacant,
