@@ -31,7 +31,7 @@ export function volumePage(view, latest) {
 const readRate = buckets => buckets.flatMap(it => it.operations).filter(it => it.operation === "get").reduce((sum, it) => sum + it.bytes, 0);
 
 /** A mount has a session for its files, and one with each cluster for copies. Together they are one client. */
-export function processes(sessions) {
+function processes(sessions) {
   const groups = Object.values(Object.groupBy(sessions, it => it.pid ? JSON.stringify([it.host, it.pid, it.mount]) : it.id));
   return groups.map(group => ({
     ...group.find(it => it.kind !== "worker") ?? group[0],
@@ -39,15 +39,18 @@ export function processes(sessions) {
   }));
 }
 
+/** The clients that the clusters have named, and whether every cluster has answered. */
+export const knownClients = ({ value = [], error }) =>
+  ({ all: processes(value.flatMap(cluster => cluster.sessions ?? [])), isWhole: value.length > 0 && !error && value.every(cluster => !cluster.error) });
+
 function clients({ value = [], error }) {
-  const all = processes(value.flatMap(cluster => cluster.sessions ?? [])), isWell = it => Number(known(it.activity) && !it.trouble);
+  const { all, isWhole } = knownClients({ value, error }), isWell = it => Number(known(it.activity) && !it.trouble);
   all.sort((one, other) => isWell(one) - isWell(other) || one.host.localeCompare(other.host, "en", { numeric: true }));
   const row = it => [
     `${it.host}:${it.pid}`, it.region, it.kind, text(it.mount), it.version || toned("grey", "unknown"), text(it.options),
     it.activity ? figure(it.seen_seconds_ago, seconds) : toned("late", "away"), toned("bad", text(it.trouble ?? "")),
   ];
   const versions = Object.entries(Object.groupBy(all, it => it.version || "unknown")).map(([version, some]) => `${count(some.length)} of ${version}`);
-  const isWhole = value.length > 0 && !error && value.every(cluster => !cluster.error);
   return section("clients", "Clients", null,
     h("div", null, [{ region: "console", error }, ...value].filter(it => it.error).map(it => note(`${it.sessions ? "Incomplete" : "Unknown"} in ${it.region}: ${it.error}`))),
     (isWhole || all.length > 0) && h("p", null, `${isWhole ? "" : "At least "}${plural(all.length, "client")}${all.length ? ": " + versions.join(", ") : "."}`),

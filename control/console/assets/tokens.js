@@ -2,14 +2,13 @@
 
 import { button } from "./actions.js";
 import { listed, note, section, text, toned } from "./dom.js";
-import { processes } from "./pages.js";
+import { knownClients } from "./pages.js";
 import { some } from "./regions.js";
 import { table } from "./table.js";
 
 export function tokensPage(view, latest) {
   if (!view.may_act) return { sections: [section("tokens", "Tokens", null, note("Only operators see tokens: farshore console --link --operator"))] };
-  const { value: clusters, error } = latest("sessions", 4.9), isWhole = clusters && !error && clusters.every(cluster => !cluster.error);
-  const users = Object.groupBy(processes((clusters ?? []).flatMap(cluster => cluster.sessions ?? [])), it => it.token);
+  const { all: everyone, isWhole } = knownClients(latest("sessions", 4.9)), users = Object.groupBy(everyone, it => it.token);
   const clients = ({ id }) => {
     const all = (users[id] ?? []).map(it => ({ name: `${it.host}:${it.mount || it.pid}` }));
     return all.length ? text(isWhole ? "" : "at least ", some(all)) : toned("grey", isWhole ? "none" : "unknown");
