@@ -85,6 +85,10 @@ impl Place {
     }
 
     async fn option(&self, (flag, value): PathOption<'_, &OsStr>, last: LastLink) -> Result<Place, CliError> {
+        // A variable that is not set must not stand for the whole volume.
+        if value.is_some_and(OsStr::is_empty) {
+            return Err(CliError::usage(format!("{flag} is empty"), "name a path; / is the whole volume"));
+        }
         let is_relative = |word: &OsStr| word.as_bytes().starts_with(b"./") || word.as_bytes().starts_with(b"../");
         let Some(word) = value.filter(|word| self.is_mounted || files::is_remote(word) || is_relative(word)) else {
             let (volume, world) = (self.volume.clone(), self.world.clone());
@@ -131,6 +135,7 @@ mod tests {
             (Some("farshore://h:1/v"), None, Ok((Some("farshore://h:1/v"), None))),
             (Some("demo:/a"), Some("/b"), Err("both name a path")),
             (Some("demo"), Some("more:/b"), Err("another volume")),
+            (Some("demo"), Some(""), Err("--path is empty")),
             (Some("/"), None, Err("no path in a volume")),
         ] {
             match (Place::of(volume, ("--path", value), DeploymentArgs::default()).await, named) {
