@@ -4,6 +4,7 @@ use crate::bucket::Buckets;
 use crate::client_reports::ClientReports;
 use crate::dice::Dice;
 use crate::net::Net;
+use crate::nodes::{self, US};
 use crate::oracle::Oracle;
 use crate::trace::{Trace, now_us};
 use crate::witness::SimWitness;
@@ -43,7 +44,10 @@ pub struct Common {
 }
 
 impl Common {
-    pub fn new(net: Arc<Net>, buckets: Arc<Buckets>, oracle: Arc<Oracle>) -> Arc<Self> {
+    /// Only a world with one history can be judged by the [`Oracle`].
+    pub fn new(net: Arc<Net>, is_judged: bool) -> Arc<Self> {
+        let buckets = Arc::new(Buckets::default());
+        let oracle = Oracle::new(US, buckets.clone(), net.trace.clone(), nodes::storages(&net), !is_judged);
         Arc::new(Common {
             dice: net.dice.clone(),
             trace: net.trace.clone(),

@@ -2,7 +2,7 @@
 //! ledger, changelog feed, tail) with a virtual clock and simulated disks, network, buckets, writers, callers and workers.
 //!
 //! Callers record a history, which must be linearizable (`chaos/history`).
-//! [`regions`] has worlds of their own, with mounts in three regions, and [`zones`] has worlds whose volume has three zones.
+//! [`scripted`] has the worlds whose history may fork: a script or a seed chooses their regions, zones, mounts and handovers.
 //!
 //! [`run`] runs the world of a seed. It first injects faults and checks all [`invariants`] after each step, and then ends
 //! all faults and waits until the world converges. The same seed produces the same world and a byte-equal trace. With the
@@ -27,10 +27,11 @@ mod nodes;
 mod oracle;
 mod panics;
 pub mod plant;
-pub mod regions;
+mod regions;
 mod resting;
 mod rewind;
 mod scenario;
+pub mod scripted;
 pub mod spec;
 mod standby;
 mod trace;
@@ -41,7 +42,7 @@ mod worker;
 mod world;
 mod world_state;
 mod writer;
-pub mod zones;
+mod zones;
 
 pub use scenario::Scenario;
 pub use world::{Failure, Report, run, run_recorded};

@@ -141,7 +141,7 @@ pub fn checksums_of(op: &Op) -> Vec<(SliceId, Vec<u32>)> {
 fn committed_by(body: &SharedBody) -> BTreeMap<SliceId, Vec<u32>> {
     let SharedBody::Batch(requests) = body else { return BTreeMap::new() };
     let of = |request: &SessionRequest| match &request.op {
-        AnyOp::Basic(op) => checksums_of(op),
+        AnyOp::Basic(op) => checksums_of(&op.effective()),
         AnyOp::Extended(
             ExtendedOp::Apply { change: ExtendedChange::WritePacked(PackedWrite { pack, .. }), .. }
             | ExtendedOp::WritePacked(PackedWrite { pack, .. })

@@ -287,7 +287,7 @@ impl Net {
     pub fn is_open(&self, a: End, b: End) -> bool {
         if let (End::Node(a), End::Node(b)) = (a, b) {
             let places = self.places.locked();
-            if places[a].alone || places[b].alone || self.lines.is_cut((a, places[a].cluster), (b, places[b].cluster)) {
+            if places[a].alone || places[b].alone || self.lines.is_severed(a, b) {
                 return false;
             }
         }
@@ -306,8 +306,6 @@ impl Net {
         let mut us = self.dice.between(low, high) + self.lines.stretch_us(a, b);
         if self.side(a).0 != self.side(b).0 {
             us += self.dice.between(OCEAN_US.0, OCEAN_US.1) + self.lines.detour_us();
-        } else if let (End::Node(at), End::Node(_)) = (a, b) {
-            us += self.lines.slow_us(self.cluster(at));
         }
         us
     }

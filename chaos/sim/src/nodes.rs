@@ -33,7 +33,7 @@ use std::time::Duration;
 /// The clusters of every world: the primary, and its mirror.
 pub const US: ClusterId = ClusterId(0);
 pub const EU: ClusterId = ClusterId(1);
-/// A second mirror, which only the worlds of [`crate::regions`] and [`crate::zones`] have.
+/// A second mirror, which only [scripted](crate::scripted) worlds have.
 pub const AP: ClusterId = ClusterId(2);
 /// The number of voters in a cluster.
 pub const NODES: u64 = 3;
@@ -51,12 +51,7 @@ pub fn region_of(cluster: ClusterId) -> &'static str {
     ["us", "eu", "ap"][usize::from(cluster.0)]
 }
 
-/// Name and cluster of every voter of these clusters.
-pub fn names(clusters: &[ClusterId]) -> Vec<(String, ClusterId)> {
-    names_of(clusters, NODES)
-}
-
-/// The same for clusters of so many nodes. Those beyond [`NODES`] are standby nodes.
+/// Name and cluster of so many nodes in each of these clusters. Those beyond [`NODES`] are standby nodes.
 pub fn names_of(clusters: &[ClusterId], count: u64) -> Vec<(String, ClusterId)> {
     let nodes = |&cluster: &ClusterId| (1..=count).map(move |id| (format!("{}-{id}", region_of(cluster)), cluster));
     clusters.iter().flat_map(nodes).collect()

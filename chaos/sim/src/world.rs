@@ -1,7 +1,6 @@
 //! Runs a world from one seed: two clusters of three real nodes each, writers, callers, workers and buckets. Faults are
 //! injected first. Then all faults end, and the world must converge within a bound.
 
-use crate::bucket::Buckets;
 use crate::caller::Caller;
 use crate::common::{Common, NEWEST_VERSION, VOLUME};
 use crate::dice::Dice;
@@ -9,7 +8,6 @@ use crate::faults::Faults;
 use crate::model::BLOCK_SIZE;
 use crate::net::Net;
 use crate::nodes::{self, EU, US};
-use crate::oracle::Oracle;
 use crate::scenario::Scenario;
 use crate::standby::Standby;
 use crate::trace::Trace;
@@ -35,7 +33,7 @@ const RAISED_LOOKS: u64 = 60;
 /// The number of workers in a region.
 const WORKERS: u64 = 2;
 /// The number of trace lines in the message of a failure.
-pub(crate) const LAST_LINES: usize = 40;
+const LAST_LINES: usize = 40;
 
 /// The results of a world in which all invariants held.
 #[derive(Debug)]
@@ -49,25 +47,25 @@ pub struct Report {
     pub checked: Checked,
 }
 
-/// A world in which an invariant was violated.
+/// A world that has broken a rule.
 #[derive(Debug)]
 pub struct Failure {
     pub seed: u64,
-    pub scenario: &'static str,
+    /// The name of the scenario or of the script.
+    pub name: &'static str,
+    /// The module whose test `replay` repeats the world.
+    pub suite: &'static str,
     pub what: String,
     pub trace: Vec<String>,
 }
 
 impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let from = self.trace.len().saturating_sub(LAST_LINES);
-        self.trace[from..].iter().try_for_each(|line| writeln!(f, "{line}"))?;
-        writeln!(f, "seed {} of `{}`: {}", self.seed, self.scenario, self.what)?;
-        write!(
-            f,
-            "replay: FARSHORE_SEED={} cargo test -p farshore-sim --test sim -- --nocapture {}::replay",
-            self.seed, self.scenario
-        )
+        let Failure { seed, name, suite, what, trace } = self;
+        trace[trace.len().saturating_sub(LAST_LINES)..].iter().try_for_each(|line| writeln!(f, "{line}"))?;
+        writeln!(f, "seed {seed} of `{name}`: {what}")?;
+        let script = if name == suite { String::new() } else { format!("FARSHORE_SCRIPT={name} ") };
+        write!(f, "replay: {script}FARSHORE_SEED={seed} cargo test -p farshore-sim --test sim -- --nocapture {suite}::replay")
     }
 }
 
@@ -82,7 +80,7 @@ pub fn run_recorded(seed: u64, scenario: &Scenario, record: bool) -> Result<Repo
     let (what, schedule) = simulate(seed, record, &trace, live(seed, scenario, trace.clone()));
     match what {
         Ok((entries, checked)) => Ok(Report { trace: trace.lines(), schedule, entries, checked }),
-        Err(what) => Err(Box::new(Failure { seed, scenario: scenario.name, what, trace: trace.lines() })),
+        Err(what) => Err(Box::new(Failure { seed, name: scenario.name, suite: scenario.name, what, trace: trace.lines() })),
     }
 }
 
@@ -142,13 +140,11 @@ pub(crate) async fn found(common: &Arc<Common>, full_sync_every_us: u64) -> Resu
 
 async fn live(seed: u64, scenario: &Scenario, trace: Arc<Trace>) -> Result<(u64, Checked), String> {
     let dice = Arc::new(Dice::new(seed));
-    let net = Net::new(dice.clone(), trace.clone(), nodes::names_of(&[US, EU], nodes::NODES + u64::from(scenario.standby)));
+    let net = Net::new(dice.clone(), trace, nodes::names_of(&[US, EU], nodes::NODES + u64::from(scenario.standby)));
     if dice.is_drawn(scenario.long_links) {
         net.lengthen_link();
     }
-    let buckets = Arc::new(Buckets::default());
-    let oracle = Oracle::new(US, buckets.clone(), trace, nodes::storages(&net), !scenario.judged);
-    let common = Common::new(net, buckets, oracle);
+    let common = Common::new(net, scenario.judged);
     let older = scenario.older.then(|| dice.below(common.net.count() as u64) as usize);
     common.set_older(older);
     common.rests.store(scenario.rests, Ordering::Relaxed);

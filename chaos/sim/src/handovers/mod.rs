@@ -123,6 +123,8 @@ fn run_world(mut world: World, seed: u64, scenario: &'static str) -> Result<Repo
     farshore_meta::set_meta_fault(None);
     match lived {
         Ok(()) => Ok(world.report),
-        Err(what) => Err(Box::new(Failure { seed, scenario, what: what.to_string(), trace: world.report.trace })),
+        Err(what) => {
+            Err(Box::new(Failure { seed, name: scenario, suite: scenario, what: what.to_string(), trace: world.report.trace }))
+        }
     }
 }

@@ -3,7 +3,7 @@
 //! An ordinary stream of the simulator carries one frame at a time, which makes 50 frames a second between two regions. Marks, promises and
 //! positions need more.
 
-use super::{End, FRAMES, LOOK, Net, OCEAN_US, pair};
+use super::{End, FRAMES, LOOK, Net, OCEAN_US};
 use crate::trace::now_us;
 use farshore_types::{ClusterId, Locked};
 use openraft::AsyncRuntime;
@@ -19,14 +19,8 @@ const ROUND_TRIP_US_MAX: u64 = 200_000;
 
 #[derive(Default)]
 struct Faults {
-    /// Pairs of clusters whose nodes do not reach each other.
-    separated: BTreeSet<(ClusterId, ClusterId)>,
-    /// The positions of nodes that reach everybody except their own cluster.
-    deposed: BTreeSet<usize>,
     /// The extra delay of the streams from other clusters to a cluster, in microseconds.
     lag_us: BTreeMap<ClusterId, u64>,
-    /// The extra delay of the messages within a cluster, in microseconds.
-    slow_us: BTreeMap<ClusterId, u64>,
     /// Pairs of nodes that do not reach each other, in both orders.
     severed: BTreeSet<(usize, usize)>,
     /// The extra delay of the messages from one node to another, in microseconds.
@@ -57,24 +51,9 @@ impl Lines {
         self.detour_us.load(Ordering::Relaxed)
     }
 
-    /// Cuts the nodes of two clusters apart. Clients still reach both.
-    pub fn separate(&self, a: ClusterId, b: ClusterId) {
-        self.faults.locked().separated.insert(pair(a, b));
-    }
-
-    /// Cuts a node off from the other nodes of its cluster only. A leader keeps its clients, and its streams with other clusters.
-    pub fn depose(&self, at: usize) {
-        self.faults.locked().deposed.insert(at);
-    }
-
     /// Delays the changelog on its way to a cluster.
     pub fn delay(&self, cluster: ClusterId, lag_us: u64) {
         self.faults.locked().lag_us.insert(cluster, lag_us);
-    }
-
-    /// Delays the messages between the nodes of a cluster.
-    pub fn slow_down(&self, cluster: ClusterId, slow_us: u64) {
-        self.faults.locked().slow_us.insert(cluster, slow_us);
     }
 
     /// Cuts two nodes apart.
@@ -101,24 +80,12 @@ impl Lines {
         self.faults.locked().stretch_us.get(&(from, to)).copied().unwrap_or(0)
     }
 
-    pub(super) fn slow_us(&self, cluster: ClusterId) -> u64 {
-        self.faults.locked().slow_us.get(&cluster).copied().unwrap_or(0)
-    }
-
     pub(super) fn heal(&self) {
         *self.faults.locked() = Faults::default();
     }
 
-    /// Whether one of these faults lies between two nodes, each given by its position and its cluster.
-    pub(super) fn is_cut(&self, (a, of_a): (usize, ClusterId), (b, of_b): (usize, ClusterId)) -> bool {
-        let faults = self.faults.locked();
-        if faults.severed.contains(&(a, b)) {
-            true
-        } else if of_a == of_b {
-            faults.deposed.contains(&a) || faults.deposed.contains(&b)
-        } else {
-            faults.separated.contains(&pair(of_a, of_b))
-        }
+    pub(super) fn is_severed(&self, a: usize, b: usize) -> bool {
+        self.faults.locked().severed.contains(&(a, b))
     }
 }
 

@@ -5,10 +5,10 @@
 //! kept, its leases were in force all along, and it counts from its return to the program. Otherwise it counts from the commit.
 
 use super::mount::Mount;
-use super::world::World;
 use super::writer::Uploads;
 use crate::model::BLOCK_SIZE;
 use crate::plant::{self, Fault};
+use crate::scripted::world::World;
 use crate::trace::now_us;
 use farshore_client::internal::writeback::{Plan, Record, Step, WriteBackOptions, WriteBackState};
 use farshore_history::mounts::Closed;
@@ -89,7 +89,7 @@ impl Journal {
 
     /// Lets a mount take over the journals of the mounts that were killed.
     pub fn adopt_all(world: &Arc<World>, mount: &Arc<Mount>) {
-        let abandoned: Vec<Arc<Journal>> = world.journals().extract_if(.., |journal| !journal.mount.is_alive()).collect();
+        let abandoned: Vec<Arc<Journal>> = world.mounts.journals().extract_if(.., |journal| !journal.mount.is_alive()).collect();
         for old in abandoned {
             let left = old.inner();
             let state = WriteBackState::adopted(left.disk.clone(), now_us());
@@ -107,7 +107,7 @@ impl Journal {
     fn start(world: &Arc<World>, mount: &Arc<Mount>, (id, is_adopted): (Uuid, bool), inner: Inner) -> Arc<Journal> {
         let (claim, began) = (world.common.dice.next(), mount.session().tenure());
         let journal = Arc::new(Journal { mount: mount.clone(), id, claim, is_adopted, began, inner: Mutex::new(inner) });
-        world.journals().push(journal.clone());
+        world.mounts.journals().push(journal.clone());
         drop(SimRuntime::spawn(journal.clone().drain(world.clone())));
         drop(SimRuntime::spawn(journal.clone().tend()));
         journal
@@ -268,7 +268,7 @@ impl Journal {
     async fn drain(self: Arc<Self>, world: Arc<World>) {
         while self.mount.awake().await.is_some() {
             if self.attempt(&world).await.is_some() {
-                world.journals().retain(|journal| journal.id != self.id);
+                world.mounts.journals().retain(|journal| journal.id != self.id);
                 return;
             }
             SimRuntime::sleep(LOOK).await;
@@ -306,7 +306,7 @@ impl Journal {
         for parts in Step::packs(&batch, BLOCK_SIZE).into_iter().filter(|_| world.common.dice.chance(PACKED)) {
             let size = parts.iter().map(|(_, part)| part.length).sum();
             let mut pack = [NewSlice { chunk: 0, position: 0, id: SliceId::HOLE, size, checksums: vec![] }];
-            world.dawdle(UPLOAD_US).await;
+            world.dawdle_us(UPLOAD_US).await;
             uploads.store(world, &self.mount, generation, &mut pack).await?;
             let [NewSlice { id, checksums, .. }] = pack;
             world.common.trace.say(format!("mount-{} uploads a pack of {} files", self.mount.number, parts.len()));
@@ -316,7 +316,7 @@ impl Journal {
         for (at, mut step) in batch.into_iter().enumerate() {
             let packed = packed.remove(&at);
             if let (Change::Write { slices, .. }, None) = (&mut step.record.change, &packed) {
-                world.dawdle(UPLOAD_US).await;
+                world.dawdle_us(UPLOAD_US).await;
                 uploads.store(world, &self.mount, generation, slices).await?;
             }
             answers.push((step.record.sequence, self.mount.send(generation, step.into_op(self.id, packed)).await?));
@@ -349,7 +349,7 @@ impl Journal {
         while let Some(Returned { writer, number, at_us, .. }) = inner.returned.pop_front_if(|returned| returned.sequence <= last)
         {
             let closed = Closed { at: if had_leases { at_us } else { committed.at }, region: None, ..committed };
-            world.history().writers[writer].changes[number - 1].closed = Some(closed);
+            world.mounts.history().writers[writer].changes[number - 1].closed = Some(closed);
             world.common.trace.say(format!("writer {writer} has committed change {number}, which it had kept back"));
         }
     }

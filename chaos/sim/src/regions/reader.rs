@@ -6,10 +6,10 @@
 use super::mount::Mount;
 use super::script::Role;
 use super::session::Answer;
-use super::world::World;
 use super::writer::{BUSY_FILES, FILES, NAME, directory_name};
 use crate::model::BLOCK_SIZE;
 use crate::nodes::{self, SESSION_LEASE};
+use crate::scripted::world::World;
 use crate::trace::now_us;
 use farshore_client::internal::streams::{Consistency, Source};
 use farshore_history::mounts::{Guarantee, Read};
@@ -17,7 +17,6 @@ use farshore_types::{BlockKey, ErrorKind, Ino, Query, QueryReply, blocks_of};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How often an open begins again because a name led to an inode that has none any more.
@@ -43,7 +42,7 @@ const FETCH_US: u64 = SESSION_LEASE.as_micros() as u64 / 2;
 /// The mounts that react to an announcement.
 fn listeners(world: &World) -> Vec<Arc<Mount>> {
     let listens = |mount: &Arc<Mount>| mount.client.role != Role::WriteBack && world.common.dice.chance(world.script.attention);
-    world.mounts().into_iter().filter(listens).collect()
+    world.mounts.alive().into_iter().filter(listens).collect()
 }
 
 /// Lets mounts read a file that is about to change.
@@ -56,7 +55,7 @@ pub fn before_change(world: &Arc<World>, writer: usize, file: u32) {
 
 /// Opens all files of all writers at once, and holds them for a while.
 pub fn hold_all(world: &Arc<World>, mount: &Arc<Mount>) {
-    let writers = world.history().writers.len();
+    let writers = world.mounts.history().writers.len();
     for file in (0..writers).flat_map(|writer| (0..FILES).map(move |file| (writer, file))) {
         let (world, mount) = (world.clone(), mount.clone());
         drop(SimRuntime::spawn(async move { hold(&world, &mount, file).await }));
@@ -65,12 +64,12 @@ pub fn hold_all(world: &Arc<World>, mount: &Arc<Mount>) {
 
 /// Lets mounts read the file of a writer's last change, at once and a little later.
 pub fn after_change(world: &Arc<World>, writer: usize) {
-    let number = world.history().writers[writer].changes.len();
+    let number = world.mounts.history().writers[writer].changes.len();
     for mount in listeners(world) {
         for (delay_us, count) in [(AT_ONCE_US, 1), (AGAIN_US, 2)] {
             let (world, mount) = (world.clone(), mount.clone());
             drop(SimRuntime::spawn(async move {
-                world.dawdle(delay_us).await;
+                world.dawdle_us(delay_us).await;
                 read_back(&world, &mount, writer, number, count).await;
             }));
         }
@@ -80,14 +79,14 @@ pub fn after_change(world: &Arc<World>, writer: usize) {
 /// Reads the files of `count` changes, from the one with this number backwards. In that order a gap in a prefix shows.
 pub async fn read_back(world: &World, mount: &Mount, writer: usize, number: usize, count: usize) {
     for at in (0..number).rev().take(count) {
-        let file = world.history().writers[writer].changes[at].file;
+        let file = world.mounts.history().writers[writer].changes[at].file;
         read(world, mount, writer, file).await;
     }
 }
 
 /// Draws a writer that has begun a change and is `wanted`, by its mount. Returns it with the number of its last change.
 fn any_writer(world: &World, wanted: impl Fn(u32) -> bool) -> Option<(usize, usize)> {
-    let history = world.history();
+    let history = world.mounts.history();
     let begun = history.writers.iter().enumerate().filter(|(_, writer)| !writer.changes.is_empty() && wanted(writer.mount));
     let begun: Vec<(usize, usize)> = begun.map(|(at, writer)| (at, writer.changes.len())).collect();
     world.common.dice.pick(&begun)
@@ -110,7 +109,7 @@ pub async fn browse(world: Arc<World>, mount: Arc<Mount>) {
                 }
             }));
         }
-        world.dawdle(BROWSE_US).await;
+        world.dawdle_us(BROWSE_US).await;
     }
 }
 
@@ -123,7 +122,7 @@ pub async fn reread(world: Arc<World>, mount: Arc<Mount>) {
                 drop(SimRuntime::spawn(async move { read(&world, &mount, writer, file).await }));
             }
         }
-        world.dawdle(BROWSE_US).await;
+        world.dawdle_us(BROWSE_US).await;
     }
 }
 
@@ -153,11 +152,13 @@ async fn open(world: &World, mount: &Mount, writer: usize, file: u32) -> Option<
             Consistency::Region => Guarantee::Region(client.region.0),
         };
         if guarantee == Guarantee::CloseToOpen && answer.source == Some(Source::Region) && now_us() < began + ROUND_TRIP_US {
-            world.promised_reads.fetch_add(1, Ordering::Relaxed);
+            world.note("read under a mirror's promise");
         }
-        world.local_reads.fetch_add(u64::from(answer.source.is_none()), Ordering::Relaxed);
+        if answer.source.is_none() {
+            world.note("read under a mount's promise");
+        }
         let (mount, failovers) = ((client.role != Role::Probe).then_some(mount.number), answer.failovers);
-        world.history().reads.push(Read { mount, guarantee, writer, file, began, ended: now_us(), failovers, found });
+        world.mounts.history().reads.push(Read { mount, guarantee, writer, file, began, ended: now_us(), failovers, found });
         return opened;
     }
     None
@@ -183,8 +184,8 @@ async fn walk(mount: &Mount, directory: Vec<u8>) -> Option<Answer> {
 /// what they have committed.
 pub async fn hold_files(world: Arc<World>, mount: Arc<Mount>) {
     while mount.is_alive() {
-        world.dawdle(REREAD_US).await;
-        let is_wanted = |other: u32| other != mount.number && world.client_of(other).role == Role::Writer;
+        world.dawdle_us(REREAD_US).await;
+        let is_wanted = |other: u32| other != mount.number && world.mounts.client_of(other).role == Role::Writer;
         let Some((writer, _)) = any_writer(&world, is_wanted) else { continue };
         hold(&world, &mount, (writer, world.common.dice.below(u64::from(BUSY_FILES)) as u32)).await;
     }
@@ -196,10 +197,10 @@ async fn hold(world: &Arc<World>, mount: &Mount, (writer, file): (usize, u32)) {
     let Some(ino) = open(world, mount, writer, file).await else { return };
     let end_us = now_us() + world.common.dice.between(HOLD_US.0, HOLD_US.1);
     while mount.is_alive() && now_us() < end_us {
-        world.dawdle(REREAD_US).await;
+        world.dawdle_us(REREAD_US).await;
         stat(world, mount, (writer, file), ino).await;
         if let Some(Err(kind)) = fetch(world, mount, ino).await {
-            if !world.has_failed_over() && world.silenced_us.load(Ordering::Relaxed) < opened_us {
+            if !world.has_failed_over() && !world.mounts.may_have_lost(opened_us) {
                 let number = mount.number;
                 world
                     .common
@@ -226,7 +227,7 @@ async fn stat(world: &World, mount: &Mount, (writer, file): (usize, u32), ino: I
         && !is_late
     {
         let (mount, guarantee, found) = (Some(mount.number), Guarantee::Age(AGE_US), Some(attr.size));
-        world.history().reads.push(Read { mount, guarantee, writer, file, began, ended: now_us(), failovers, found });
+        world.mounts.history().reads.push(Read { mount, guarantee, writer, file, began, ended: now_us(), failovers, found });
     }
     Some(())
 }
@@ -249,8 +250,8 @@ async fn fetch(world: &Arc<World>, mount: &Mount, ino: Ino) -> Option<Result<(),
 
 /// Any bucket may have the only copy of a block, so none may have deleted it by `due_us`.
 fn check_blocks(world: &World, mount: u32, blocks: &[BlockKey], due_us: u64) {
-    let buckets = world.common.buckets.lock();
-    for (region, bucket) in buckets.iter().filter(|_| !world.has_failed_over()) {
+    let (has_failed_over, buckets) = (world.has_failed_over(), world.common.buckets.lock());
+    for (region, bucket) in buckets.iter().filter(|_| !has_failed_over) {
         if let Some(block) = blocks.iter().find(|block| bucket.deleted.get(*block).is_some_and(|at_us| *at_us < due_us)) {
             let region = nodes::region_of(*region);
             world.common.trace.broken(format!("deleted block: {region} has deleted {block}, which mount-{mount} is reading"));

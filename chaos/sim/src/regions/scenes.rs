@@ -3,9 +3,9 @@
 
 use super::mount::Mount;
 use super::script::{Role, strict};
-use super::world::World;
 use super::writer::NAME;
 use crate::nodes::{self, US};
+use crate::scripted::world::World;
 use farshore_types::snapshot::{SnapshotChange, SnapshotState};
 use farshore_types::trash::SNAPSHOTS_NAMES;
 use farshore_types::{
@@ -28,6 +28,8 @@ const JOB: Duration = Duration::from_secs(2);
 const KEPT: Duration = Duration::from_millis(400);
 /// Until then a mirror has applied a change. Unlike an open, a lookup that finds its name does not wait for that.
 const LAG: Duration = Duration::from_millis(300);
+/// How often a change races a promise.
+const RACES: u8 = 8;
 const OTHER: &[u8] = b"other";
 
 /// What happens in the promised directory.
@@ -45,6 +47,8 @@ pub enum Scene {
     NewPath,
     /// The same, with a subdirectory that is moved there.
     MovedPath,
+    /// A file is made while the primary proves its lead for the mirror's first promise.
+    RacingMark,
 }
 
 struct Stage<'a> {
@@ -57,7 +61,7 @@ struct Stage<'a> {
 /// Plays a scene with a reader in this region.
 pub async fn play(world: &World, scene: Scene, region: ClusterId) -> Result<(), String> {
     let writer = Mount::start(&world.common, NUMBERS[0], strict(US, Role::Writer));
-    let role = if matches!(scene, Scene::NewPath | Scene::MovedPath) { Role::Probe } else { Role::Rereader };
+    let role = if matches!(scene, Scene::NewPath | Scene::MovedPath | Scene::RacingMark) { Role::Probe } else { Role::Rereader };
     let reader = Mount::start(&world.common, NUMBERS[1], strict(region, role));
     let (stage, name) = (Stage { world, scene, writer, reader }, format!("{scene:?}-{}", region.0));
     let directory = stage.make(Ino::ROOT, name.as_bytes(), NewNode::Directory).await?;
@@ -67,6 +71,7 @@ pub async fn play(world: &World, scene: Scene, region: ClusterId) -> Result<(), 
         Scene::DeletedSnapshot => stage.deleted_snapshot(directory, &name).await?,
         Scene::KeptRename => stage.kept_rename(directory).await?,
         Scene::NewPath | Scene::MovedPath => stage.new_path(directory).await?,
+        Scene::RacingMark => stage.racing_mark(directory).await?,
     }
     stage.writer.kill();
     stage.reader.kill();
@@ -172,6 +177,18 @@ impl Stage<'_> {
         let (added, compared) = tokio::join!(self.call(op), second.write_below(parent));
         second.writer.kill();
         added.and(compared)
+    }
+
+    async fn racing_mark(&self, parent: Ino) -> Result<(), String> {
+        for round in 0..RACES {
+            let directory = self.make(parent, &[b'a' + round], NewNode::Directory).await?;
+            SimRuntime::sleep(2 * LAG).await;
+            let (asked, made) =
+                tokio::join!(find(&self.reader, lookup(directory, OTHER)), self.make(directory, NAME, NewNode::File));
+            asked.and(made)?;
+            self.compare(lookup(directory, NAME)).await?;
+        }
+        Ok(())
     }
 
     /// Makes a file in the subdirectory [`NAME`] as soon as that exists. The reader must then find the subdirectory.

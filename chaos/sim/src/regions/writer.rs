@@ -9,8 +9,8 @@ use super::mount::Mount;
 use super::reader;
 use super::script::Role;
 use super::session::Done;
-use super::world::World;
 use crate::model::BLOCK_SIZE;
+use crate::scripted::world::World;
 use crate::trace::now_us;
 use farshore_history::mounts::{Change, Closed, Writer};
 use farshore_types::{ErrorKind, Ino, NewNode, NewSlice, Op, RenameMode, Reply, SliceId, blocks_of};
@@ -91,8 +91,8 @@ struct Program {
 /// Runs one program after another. Each ends at its first change whose outcome is unknown.
 pub async fn run(world: Arc<World>, mount: Arc<Mount>) {
     while mount.is_alive() {
-        let (number, generation) = (world.history().writers.len(), mount.session().generation);
-        world.history().writers.push(Writer { mount: mount.number, changes: vec![] });
+        let (number, generation) = (world.mounts.history().writers.len(), mount.session().generation);
+        world.mounts.history().writers.push(Writer { mount: mount.number, changes: vec![] });
         let (files, uploads) = (vec![], Uploads::default());
         let mut program =
             Program { world: world.clone(), mount: mount.clone(), number, generation, journal: None, files, turn: 0, uploads };
@@ -100,7 +100,7 @@ pub async fn run(world: Arc<World>, mount: Arc<Mount>) {
         if let Some(journal) = &program.journal {
             journal.end();
         }
-        world.dawdle(PACE_US).await;
+        world.dawdle_us(PACE_US).await;
     }
 }
 
@@ -125,11 +125,11 @@ impl Program {
             let file = self.next_file();
             if burst == 0 {
                 reader::before_change(&world, self.number, file);
-                world.dawdle(if dice.chance(500) { RACING_US } else { SETTLED_US }).await;
+                world.dawdle_us(if dice.chance(500) { RACING_US } else { SETTLED_US }).await;
             }
             self.change(file).await?;
             reader::after_change(&world, self.number);
-            world.dawdle(PACE_US).await;
+            world.dawdle_us(PACE_US).await;
         }
     }
 
@@ -164,7 +164,7 @@ impl Program {
             (_, 2) => Action::Remove,
             (Some(ino), _) => Action::Overwrite(ino),
         };
-        let mut history = self.world.history();
+        let mut history = self.world.mounts.history();
         let changes = &mut history.writers[self.number].changes;
         changes.push(Change { file, removes: action == Action::Remove, began: now_us(), closed: None });
         self.world.common.trace.say(format!("writer {} begins change {}: file {file}, {action:?}", self.number, changes.len()));
@@ -190,7 +190,7 @@ impl Program {
         self.files[file as usize].1 = ino;
         match (&self.journal, closed) {
             (Some(journal), None) => journal.returned(self.number, number),
-            _ => self.world.history().writers[self.number].changes[number - 1].closed = closed,
+            _ => self.world.mounts.history().writers[self.number].changes[number - 1].closed = closed,
         }
         self.world.common.trace.say(format!("writer {} has closed change {number}", self.number));
         Some(())

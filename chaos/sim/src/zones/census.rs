@@ -1,7 +1,7 @@
 //! Judges quotas and anchors (law 43). It counts by walking the trees after each entry, and reads no figure of usage and no share.
 
 use super::tenants::{Site, TREE_LIMIT, USER, USER_LIMIT};
-use super::truth::State;
+use crate::scripted::truth::State;
 use farshore_meta::MAX_READ_DIR;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::quota::QuotaTarget;

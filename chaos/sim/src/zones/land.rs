@@ -3,9 +3,9 @@
 
 use super::programs::{Program, Run, ino_of};
 use super::survey::Atlas;
-use super::until;
-use super::world::{History, World, ZONES};
 use crate::nodes::{SESSION_LEASE, US};
+use crate::scripted::until;
+use crate::scripted::world::{History, World, ZONES};
 use crate::trace::now_us;
 use farshore_meta::kv::{KvRead, StorageError, Store};
 use farshore_types::zone::{MeetingKind, ZoneId};

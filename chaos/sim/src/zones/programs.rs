@@ -2,8 +2,8 @@
 
 use super::land::Sights;
 use super::session::Session;
-use super::world::{Turn, World, ZONES};
 use crate::plant::{self, Fault};
+use crate::scripted::world::{Turn, World, ZONES};
 use farshore_types::zone::{Inherited, PartOp, ZoneId};
 use farshore_types::{
     AnyOp, BlockKey, ClusterId, ErrorKind, ExtendedOp, FileLock, Ino, LockAction, LockFamily, NewNode, NewSlice, Op, Query,

@@ -1,115 +1,15 @@
-//! The scripts of worlds with zones: scenes that each aim at one rule, and drawn ones.
+//! The scripts that each aim at one rule of the zones.
 
 use super::programs::Program::{self, *};
-use crate::dice::Dice;
-use crate::net::Group;
 use crate::nodes::{AP, EU, US};
-use Step::*;
+use crate::scripted::script::Step::{self, *};
+use crate::scripted::script::{Script, group};
 use farshore_types::ClusterId;
-use farshore_types::zone::ZoneId;
 use farshore_wire::handover::At::{self, Data, Metadata};
-
-/// The rounds of faults in a drawn script.
-const ROUNDS: usize = 4;
-/// So many milliseconds after the loss of the primary, an automatic failover is about to start its epoch.
-const TAKEOVER_MS: u64 = 26_000;
-
-/// A fault lasts until [`Step::Heal`]. Times are in milliseconds.
-#[derive(Clone, Copy, Debug)]
-pub enum Step {
-    Wait(u64),
-    Heal,
-    /// Makes a file in a zone, in the script's own session of this region. It may fail.
-    Write(ClusterId, u16),
-    KillLeader(Group),
-    Kill(Group),
-    /// The leader loses its peers, and this zone of its cluster reaches only that leader.
-    Depose(Group, u16),
-    /// The group does not reach the other zones of its cluster.
-    Detach(Group),
-    /// It hears them late.
-    SlowAnswers(Group, u64),
-    /// The calls between a cluster's zones arrive a second time, up to some seconds later.
-    Echo(ClusterId),
-    /// Waits a little for a transfer, so that the next fault hits one of its steps.
-    InTransfer,
-    /// The group does not reach the other clusters.
-    Separate(Group),
-    /// It hears them late.
-    Late(Group, u64),
-    SlowDisks(Group, u64),
-    /// A region goes on alone, with its clients.
-    CutOff(ClusterId),
-    /// The group's logs lose entries that a mirror may need.
-    PurgeLogs(Group),
-    /// Waits until the group's state has come from a snapshot.
-    AwaitSnapshot(Group),
-    AddZones(u16),
-    /// Replaces the token of the guests.
-    Revoke,
-    /// Ends the session that has last got a lock.
-    Evict,
-    /// Orders a switchover, which may be refused or void.
-    Freeze(ClusterId, At),
-    /// Orders a failover, which may be refused.
-    Promote(ClusterId, At),
-    /// The same by an operator who knows only what that cluster knows.
-    PromoteRival(ClusterId, At),
-    /// Waits for an automatic failover.
-    AwaitTakeover,
-    /// Ends the script's sessions and the workers, and waits until all groups rest.
-    Rest,
-    AwaitPrimary(ClusterId),
-    /// Waits until the zones of the primary have started its epoch.
-    AwaitZones,
-    Failback,
-    /// These zones lose their majorities, and `node recover` follows.
-    Recover(ClusterId, &'static [u16]),
-    /// Copies the disks of a group, and kills it after this time. It starts again on the copies.
-    Revert(Group, u64),
-    AwaitHalt,
-    /// No cluster has voted for a later failover than that of the primary.
-    CheckUnopposed,
-    Converge,
-}
-
-#[derive(Clone, Debug)]
-pub struct Script {
-    pub name: &'static str,
-    /// The cluster whose groups have three nodes. Those of the others have one, which saves time.
-    pub(super) replicated: Option<ClusterId>,
-    /// The number of zones at the beginning.
-    pub(super) zones: u16,
-    /// The point of automatic failovers; `None` without a witness.
-    pub(super) witness: Option<At>,
-    /// Whether idle groups rest.
-    pub(super) rests: bool,
-    /// The zone in which the tenants' site begins; `None` without tenants.
-    pub(super) site: Option<u16>,
-    /// Whether the world has the tree whose directories move.
-    pub(super) has_land: bool,
-    pub(super) programs: Vec<(Program, ClusterId)>,
-    pub(super) steps: Vec<Step>,
-}
-
-fn group(cluster: ClusterId, zone: u16) -> Group {
-    Group { cluster, zone: ZoneId(zone) }
-}
 
 /// Every scene has two relays and a reader at a mirror.
 fn scene(name: &'static str, programs: &[(Program, ClusterId)], steps: &[&[Step]]) -> Script {
-    let programs = [&[(Relay, US), (Relay, US), (Reader, EU)], programs].concat();
-    Script {
-        name,
-        replicated: None,
-        zones: 3,
-        witness: None,
-        rests: false,
-        site: None,
-        has_land: false,
-        programs,
-        steps: steps.concat(),
-    }
+    Script { programs: [&[(Relay, US), (Relay, US), (Reader, EU)], programs].concat(), ..Script::new(name, steps.concat()) }
 }
 
 /// The primary's region goes on alone, while another is promoted.
@@ -118,20 +18,19 @@ fn lose(primary: ClusterId, to: ClusterId, at: At) -> [Step; 5] {
 }
 
 const REWRITERS: &[(Program, ClusterId)] = &[(Rewriter(0), US), (Rewriter(1), US), (Rewriter(2), US)];
-const TENANTS: &[Program] = &[Tenant(0), Tenant(1), Tenant(1), Tenant(2), Tenant(2), Placer, Operator];
-const WANDERERS: &[Program] = &[Mover, Renamer, Renamer, Scribe, Keeper, Keeper, Straggler];
+pub const TENANTS: &[Program] = &[Tenant(0), Tenant(1), Tenant(1), Tenant(2), Tenant(2), Placer, Operator];
+pub const WANDERERS: &[Program] = &[Mover, Renamer, Renamer, Scribe, Keeper, Keeper, Straggler];
 const RECOVERED: [&[u16]; 5] = [&[1], &[0], &[0, 1, 2], &[1, 2], &[0, 2]];
 
 impl Script {
-    /// The scene of this name. The seed chooses among its variants.
-    pub fn named(name: &str, seed: u64) -> Option<Script> {
-        let others = vec![Script::of_quotas(seed), Script::of_late_tallies(seed), Script::drawn(seed)];
+    /// The seed chooses among the variants of each.
+    pub(crate) fn of_zones(seed: u64) -> Vec<Script> {
         let kinds = [Script::of_cuts, Script::of_handovers, Script::of_snapshots, Script::of_takeovers, Script::of_moves];
-        kinds.into_iter().flat_map(|of| of(seed)).chain(others).find(|script| script.name == name)
+        kinds.into_iter().flat_map(|of| of(seed)).chain([Script::of_quotas(seed), Script::of_late_tallies(seed)]).collect()
     }
 
     fn replicated(self, cluster: ClusterId) -> Script {
-        Script { replicated: Some(cluster), ..self }
+        Script { replicated: vec![cluster], ..self }
     }
 
     fn of_cuts(seed: u64) -> Vec<Script> {
@@ -348,83 +247,5 @@ impl Script {
                 ..moving("moved_quotas", &tenants, &[&[Wait(500), SlowAnswers(group(US, 0), 40)], &seconds(6)])
             },
         ]
-    }
-
-    /// All programs, and rounds of drawn faults of which most end with a handover. One seed in five has a witness, one in four
-    /// has tenants, three in eight have moves, and one in three has mirrors that need snapshots.
-    pub fn drawn(seed: u64) -> Script {
-        let dice = Dice::new(!seed);
-        let (cluster, zone) = (|| ClusterId(dice.below(3) as u8), || dice.below(3) as u16);
-        let (mut primary, mut steps, locked) = (US, vec![], zone());
-        let zones = if dice.chance(250) { dice.between(1, 2) as u16 } else { 3 };
-        let witness = (seed % 5 == 4).then(|| if dice.chance(500) { Data } else { Metadata });
-        let has_land = zones == 3 && seed % 4 >= 2;
-        for _ in 0..if witness.is_some() { ROUNDS / 2 } else { ROUNDS } {
-            let to = ClusterId((primary.0 + dice.between(1, 2) as u8) % 3);
-            let fault = || draw_fault(&dice, group([primary, to, cluster()][usize::from(zone())], zone()));
-            if seed % 3 == 2 && dice.chance(500) {
-                let zone = zone();
-                steps.extend([Kill(group(to, zone)), Wait(dice.below(1000)), PurgeLogs(group(primary, zone)), Heal]);
-            }
-            if has_land {
-                steps.extend(dice.chance(300).then_some(Echo(primary)));
-                steps.extend([Wait(dice.below(2000)), InTransfer]);
-            }
-            steps.extend([fault(), Wait(dice.below(1500)), fault(), Wait(dice.below(1500))]);
-            let (at, last) = (if dice.chance(500) { Data } else { Metadata }, fault());
-            let handover = match dice.below(7) {
-                0 => vec![],
-                1 | 2 => vec![Freeze(to, at)],
-                _ if witness.is_some() => vec![CutOff(primary), Wait(TAKEOVER_MS)],
-                3 => vec![Promote(to, at)],
-                4 => vec![
-                    CutOff(primary),
-                    CutOff(to),
-                    Promote(to, at),
-                    PromoteRival(ClusterId(3 - primary.0 - to.0), at),
-                    Wait(2000),
-                ],
-                _ => vec![CutOff(primary), Wait(dice.below(800)), Promote(to, at)],
-            };
-            primary = if handover.is_empty() { primary } else { to };
-            steps.extend(has_land.then_some(InTransfer));
-            steps.extend(handover);
-            steps.extend([last, Wait(dice.below(2000)), Heal]);
-            steps.extend(dice.chance(800).then_some(Failback));
-            steps.extend(dice.chance(500).then_some(AddZones(3)));
-            steps.push(Wait(dice.below(2500)));
-        }
-        let all =
-            [Relay, Relay, Reader, Reader, Rewriter(0), Rewriter(1), Rewriter(2), Locker(locked), Locker(locked), Builder, Guest];
-        let site = (zones == 3 && seed % 3 == 1).then_some((seed / 3 % 3) as u16);
-        let all = all.iter().chain(TENANTS.iter().filter(|_| site.is_some()));
-        let all = all.chain(WANDERERS.iter().chain(&[Scout]).chain(site.map(|_| &SiteMover)).filter(|_| has_land));
-        Script {
-            name: "drawn",
-            has_land,
-            replicated: Some(cluster()),
-            zones,
-            witness,
-            rests: seed % 2 == 1,
-            site,
-            programs: all.map(|program| (*program, cluster())).collect(),
-            steps,
-        }
-    }
-}
-
-fn draw_fault(dice: &Dice, group: Group) -> Step {
-    match dice.below(14) {
-        0 | 1 => KillLeader(group),
-        2 => Kill(group),
-        3 => Depose(group, dice.below(3) as u16),
-        4 => Detach(group),
-        5 => SlowAnswers(group, dice.between(20, 300)),
-        6 | 7 => Separate(group),
-        8 | 9 => Late(group, dice.between(100, 900)),
-        10 => SlowDisks(group, dice.between(50, 400)),
-        11 => PurgeLogs(group),
-        12 => Revoke,
-        _ => Evict,
     }
 }

@@ -1,10 +1,9 @@
 //! A client's session, with a stream to each zone that it uses. It makes one call at a time, and ends when a call gets no answer.
 
-use super::world::{History, Sent, World};
 use crate::identity::{Identity, frame};
 use crate::net::{End, Group};
 use crate::plant::{self, Fault};
-use crate::regions::CLUSTERS;
+use crate::scripted::world::{History, Sent, World};
 use crate::trace::now_us;
 use crate::upstream::{Connection, connect};
 use farshore_client::internal::histories::Histories;
@@ -272,7 +271,7 @@ impl Stream {
             net.is_open(End::Client(*region), End::Node(*at))
                 && if *kind == Kind::Writer { is_primary() } else { net.cluster(*at) == *region }
         };
-        let places = CLUSTERS.into_iter().flat_map(|cluster| net.places(Group { cluster, zone: self.zone }));
+        let places = world.script.regions.iter().flat_map(|&cluster| net.places(Group { cluster, zone: self.zone }));
         net.dice.pick(&places.filter(serves).collect::<Vec<_>>())
     }
 

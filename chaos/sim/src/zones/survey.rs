@@ -2,9 +2,9 @@
 
 use super::census::Usage;
 use super::land::Land;
-use super::truth::State;
-use super::world::ZONES;
 use crate::oracle::or_unreadable;
+use crate::scripted::truth::State;
+use crate::scripted::world::ZONES;
 use farshore_meta::kv::{KvRead, StorageError, Store};
 use farshore_meta::{MAX_READ_DIR, PartRole};
 use farshore_types::quota::{Amount, QuotaTarget, SPACE_UNIT};

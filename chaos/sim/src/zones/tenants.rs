@@ -2,10 +2,10 @@
 
 use super::census::Census;
 use super::programs::{Program, Run, ino_of, zone_of};
-use super::until;
-use super::world::{World, ZONES};
 use crate::net::Group;
 use crate::nodes::US;
+use crate::scripted::until;
+use crate::scripted::world::{World, ZONES};
 use farshore_types::quota::{QuotaChange, QuotaTarget, SPACE_UNIT};
 use farshore_types::zone::{Inherited, MeetingKind, PartOp, ZoneId};
 use farshore_types::{ErrorKind, ExtendedOp, Grant, Ino, NewNode, NodeKind, Op, Query, QueryReply, RenameMode, Token, TokenId};

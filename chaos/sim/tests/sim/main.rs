@@ -13,6 +13,7 @@ mod plants;
 mod regions;
 mod resting;
 mod rotting;
+mod scripted;
 mod spec;
 mod standby;
 mod trees;

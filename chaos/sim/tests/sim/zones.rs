@@ -1,47 +1,8 @@
-//! A volume with three zones keeps every cause with its effects, through faults and handovers. `FARSHORE_SEEDS=100` runs more worlds, and
-//! `FARSHORE_SCRIPT=failover FARSHORE_SEED=7` lets `replay` run that one and print its whole trace.
+//! A volume with three zones keeps every cause with its effects, through faults and handovers.
 
+use crate::scripted::{holds, is_found};
 use crate::worlds;
-use farshore_sim::plant::{self, Fault, MetaFault, ZoneFault};
-use farshore_sim::zones::{Script, run};
-
-/// The most seeds of a script until its events have occurred, or until a planted fault is found.
-const SEEDS_MAX: u64 = 12;
-
-fn script(name: &str, seed: u64) -> Script {
-    Script::named(name, seed).unwrap_or_else(|| panic!("no script is called `{name}`"))
-}
-
-/// Runs the usual number of seeds, and further ones until each of `events` has occurred.
-fn holds(name: &str, usual: u64, events: &[&str]) {
-    let (mut missing, mut failures) = (events.to_vec(), vec![]);
-    worlds::go_on((0, 1), usual, SEEDS_MAX, |seed| {
-        match run(seed, &script(name, seed)).inspect_err(|failure| println!("seed {seed} of `{name}`: {}", failure.what)) {
-            Ok(report) => missing.retain(|event| !report.events.contains(event)),
-            Err(failure) => failures.push(failure.to_string()),
-        }
-        println!("after seed {seed}, `{name}` has yet to have {missing:?}");
-        missing.is_empty() || !failures.is_empty()
-    });
-    assert!(failures.is_empty(), "{} worlds failed, first:\n{}", failures.len(), failures[0]);
-    assert!(missing.is_empty(), "no world of `{name}` has had {missing:?}");
-}
-
-/// A world of a script that holds otherwise must fail in this way.
-fn is_found(fault: Fault, name: &str, by: &str) {
-    plant::set(Some(fault));
-    let found = (0..SEEDS_MAX).filter_map(|seed| run(seed, &script(name, seed)).err()).any(|failure| {
-        println!("{fault:?}: seed {}: {}", failure.seed, failure.what);
-        failure.what.starts_with(by)
-    });
-    plant::set(None);
-    assert!(found, "{fault:?} was not found by {by:?} in the script `{name}`");
-}
-
-#[test]
-fn drawn_seeds_hold() {
-    holds("drawn", 1, &["cause read"]);
-}
+use farshore_sim::plant::{Fault, MetaFault, ZoneFault};
 
 #[test]
 fn script_of_slow_answers_holds() {
@@ -203,184 +164,166 @@ fn script_of_moved_quotas_holds() {
 
 #[test]
 fn law_42_a_cut_that_a_deposed_leader_names_is_found() {
-    is_found(Fault::Zones(ZoneFault::UnprovenCut), "deposed_leader", "cause:");
+    is_found(Fault::Zones(ZoneFault::UnprovenCut), "deposed_leader", &["cause:"]);
 }
 
 #[test]
 fn law_42_a_request_in_an_old_cut_is_found() {
-    is_found(Fault::Zones(ZoneFault::CarriedCuts), "slow_answers", "cause:");
+    is_found(Fault::Zones(ZoneFault::CarriedCuts), "slow_answers", &["cause:"]);
 }
 
 #[test]
 fn law_42_a_cut_that_counts_in_another_history_is_found() {
-    is_found(Fault::Zones(ZoneFault::BareCutNumber), "two_histories", "cause:");
+    is_found(Fault::Zones(ZoneFault::BareCutNumber), "two_histories", &["cause:"]);
 }
 
 #[test]
 fn law_42_a_zone_that_leaves_its_history_before_zone_0_is_found() {
-    is_found(Fault::Zones(ZoneFault::FollowsAlone), "first_zone_apart", "rewind:");
+    is_found(Fault::Zones(ZoneFault::FollowsAlone), "first_zone_apart", &["rewind:"]);
 }
 
 #[test]
 fn law_42_a_zone_that_keeps_its_tail_is_found() {
-    is_found(Fault::Zones(ZoneFault::StartAtHead), "failover_at_data", "cause:");
+    is_found(Fault::Zones(ZoneFault::StartAtHead), "failover_at_data", &["cause:"]);
 }
 
 #[test]
 fn law_42_the_least_of_the_watermarks_is_found() {
-    is_found(Fault::Zones(ZoneFault::LeastWatermark), "late_blocks", "recoverable:");
+    is_found(Fault::Zones(ZoneFault::LeastWatermark), "late_blocks", &["recoverable:"]);
 }
 
 #[test]
 fn law_42_a_floor_of_one_zone_is_found() {
-    is_found(Fault::Zones(ZoneFault::OwnFloors), "late_blocks", "floor:");
+    is_found(Fault::Zones(ZoneFault::OwnFloors), "late_blocks", &["floor:"]);
 }
 
 #[test]
 fn law_42_a_deposed_leader_that_answers_at_a_mirror_is_found() {
-    is_found(Fault::Zones(ZoneFault::UnprovenMirror), "deposed_mirror", "mirror:");
+    is_found(Fault::Zones(ZoneFault::UnprovenMirror), "deposed_mirror", &["mirror:"]);
 }
 
 #[test]
 fn law_42_a_mirror_that_shows_half_a_cut_is_found() {
-    is_found(Fault::Zones(ZoneFault::MirrorShowsAll), "late_zone", "mirror:");
+    is_found(Fault::Zones(ZoneFault::MirrorShowsAll), "late_zone", &["mirror:"]);
 }
 
 #[test]
 fn law_42_a_failover_to_a_cut_that_a_snapshot_has_skipped_is_found() {
-    is_found(Fault::Zones(ZoneFault::SnapshotIgnored), "snapshot", "start:");
+    is_found(Fault::Zones(ZoneFault::SnapshotIgnored), "snapshot", &["start:"]);
 }
 
 #[test]
 fn law_42_a_snapshot_that_leaves_no_common_cut_is_found() {
-    is_found(Fault::Zones(ZoneFault::SnapshotFinal), "snapshot", "liveness: waited in vain until all zones lead");
+    is_found(Fault::Zones(ZoneFault::SnapshotFinal), "snapshot", &["liveness: waited in vain until all zones lead"]);
 }
 
 #[test]
 fn law_42_a_recovery_that_keeps_all_tails_is_found() {
-    is_found(Fault::Zones(ZoneFault::RecoveryKeepsHeads), "recovery", "cause:");
+    is_found(Fault::Zones(ZoneFault::RecoveryKeepsHeads), "recovery", &["cause:"]);
 }
 
 #[test]
 fn law_42_a_zone_that_serves_on_older_disks_is_found() {
-    is_found(Fault::Zones(ZoneFault::OlderCopyServes), "older_copy", "cause:");
+    is_found(Fault::Zones(ZoneFault::OlderCopyServes), "older_copy", &["cause:"]);
 }
 
 #[test]
 fn law_42_a_wait_for_a_zone_before_its_birth_is_found() {
-    is_found(Fault::Zones(ZoneFault::BirthIgnored), "new_zone", "liveness: waited in vain until all zones lead");
+    is_found(Fault::Zones(ZoneFault::BirthIgnored), "new_zone", &["liveness: waited in vain until all zones lead"]);
 }
 
 #[test]
 fn law_42_a_zone_that_serves_without_a_lease_is_found() {
-    is_found(Fault::Zones(ZoneFault::EndlessLease), "witness", "witness:");
+    is_found(Fault::Zones(ZoneFault::EndlessLease), "witness", &["witness:"]);
 }
 
 #[test]
 fn law_42_a_token_that_only_zone_0_revokes_is_found() {
-    is_found(Fault::Zones(ZoneFault::RevokedInOneZone), "slow_answers", "revocation:");
+    is_found(Fault::Zones(ZoneFault::RevokedInOneZone), "slow_answers", &["revocation:"]);
 }
 
 #[test]
 fn law_43_a_share_that_counts_as_free_at_its_recall_is_found() {
-    is_found(Fault::Meta(MetaFault::FreedAtRecall), "quotas", "quota:");
+    is_found(Fault::Meta(MetaFault::FreedAtRecall), "quotas", &["quota:"]);
 }
 
 #[test]
 fn law_43_a_tally_that_undoes_a_grant_is_found() {
-    is_found(Fault::Meta(MetaFault::TallyBeforeGrant), "late_tallies", "quota:");
+    is_found(Fault::Meta(MetaFault::TallyBeforeGrant), "late_tallies", &["quota:"]);
 }
 
 #[test]
 fn law_43_a_refusal_while_another_zone_has_room_is_found() {
-    is_found(Fault::Meta(MetaFault::RefusedUncollected), "quotas", "room:");
+    is_found(Fault::Meta(MetaFault::RefusedUncollected), "quotas", &["room:"]);
 }
 
 #[test]
 fn law_43_a_new_top_without_its_anchors_is_found() {
-    is_found(Fault::Meta(MetaFault::UnanchoredTop), "quotas", "anchor:");
+    is_found(Fault::Meta(MetaFault::UnanchoredTop), "quotas", &["anchor:"]);
 }
 
 #[test]
 fn law_43_a_junction_that_is_renamed_past_an_anchor_is_found() {
-    is_found(Fault::Meta(MetaFault::RenamedPastAnchor), "quotas", "anchor:");
+    is_found(Fault::Meta(MetaFault::RenamedPastAnchor), "quotas", &["anchor:"]);
 }
 
 #[test]
 fn law_44_a_write_to_a_frozen_file_is_found() {
-    is_found(Fault::Meta(MetaFault::NoFreeze), "visits", "stale:");
+    is_found(Fault::Meta(MetaFault::NoFreeze), "visits", &["stale:"]);
 }
 
 #[test]
 fn law_44_an_answer_before_the_decision_is_learned_is_found() {
-    is_found(Fault::Zones(ZoneFault::DecisionNotLearned), "visits", "stale:");
+    is_found(Fault::Zones(ZoneFault::DecisionNotLearned), "visits", &["stale:"]);
 }
 
 #[test]
 fn law_44_a_slice_that_moves_without_a_loan_is_found() {
-    is_found(Fault::Meta(MetaFault::NoLoan), "echoes", "loan:");
+    is_found(Fault::Meta(MetaFault::NoLoan), "echoes", &["loan:"]);
 }
 
 #[test]
 fn law_44_a_notice_that_is_taken_twice_is_found() {
-    is_found(Fault::Meta(MetaFault::NoticeTakenTwice), "echoes", "loan:");
+    is_found(Fault::Meta(MetaFault::NoticeTakenTwice), "echoes", &["loan:"]);
 }
 
 #[test]
 fn law_44_a_rename_without_a_permit_is_found() {
-    is_found(Fault::Meta(MetaFault::LocalLoopCheck), "renames", "loop:");
+    is_found(Fault::Meta(MetaFault::LocalLoopCheck), "renames", &["loop:"]);
 }
 
 #[test]
 fn law_44_a_step_of_an_earlier_transfer_is_found() {
     // Which check fails first depends on what the late step brings.
-    is_found(Fault::Meta(MetaFault::OlderStepAccepted), "echoes", "");
+    is_found(Fault::Meta(MetaFault::OlderStepAccepted), "echoes", &[""]);
 }
 
 #[test]
 fn law_44_a_share_that_stays_behind_is_found() {
-    is_found(Fault::Meta(MetaFault::SharesLeftBehind), "moved_shares", "quota:");
+    is_found(Fault::Meta(MetaFault::SharesLeftBehind), "moved_shares", &["quota:"]);
 }
 
 #[test]
 fn law_44_a_lock_that_stays_behind_is_found() {
-    is_found(Fault::Meta(MetaFault::LocksLeftBehind), "slow_moves", "lock:");
+    is_found(Fault::Meta(MetaFault::LocksLeftBehind), "slow_moves", &["lock:"]);
 }
 
 #[test]
 fn law_44_a_purge_before_the_holders_have_followed_is_found() {
-    is_found(Fault::Zones(ZoneFault::ArrivalsNotAwaited), "stragglers", "purge:");
+    is_found(Fault::Zones(ZoneFault::ArrivalsNotAwaited), "stragglers", &["purge:"]);
 }
 
 #[test]
 fn law_33_a_session_that_ends_in_one_zone_first_is_found() {
-    is_found(Fault::Meta(MetaFault::EndedInOneZone), "locks", "lock:");
+    is_found(Fault::Meta(MetaFault::EndedInOneZone), "locks", &["lock:"]);
 }
 
 #[test]
 fn law_9_a_client_that_asks_only_one_zone_about_its_history_is_found() {
-    is_found(Fault::HistoryOfOneZone, "failover", "cause:");
+    is_found(Fault::HistoryOfOneZone, "failover", &["cause:"]);
 }
 
 #[test]
 fn a_top_that_goes_before_its_junction_is_found() {
-    is_found(Fault::TopRemovedFirst, "junctions", "junction:");
-}
-
-#[test]
-fn the_same_seed_is_the_same_world() {
-    let trace = || run(1, &script("void_switchover", 1)).unwrap_or_else(|failure| panic!("{failure}")).trace;
-    assert!(trace() == trace(), "the traces of two runs differ");
-}
-
-#[test]
-fn replay() {
-    let (seed, name) = (worlds::from_env("FARSHORE_SEED"), std::env::var("FARSHORE_SCRIPT").unwrap_or("failover".to_owned()));
-    match run(seed.unwrap_or(2), &script(&name, seed.unwrap_or(2))) {
-        Ok(report) => report.trace.iter().filter(|_| seed.is_some()).for_each(|line| println!("{line}")),
-        Err(failure) => {
-            failure.trace.iter().for_each(|line| println!("{line}"));
-            panic!("{failure}");
-        }
-    }
+    is_found(Fault::TopRemovedFirst, "junctions", &["junction:"]);
 }

@@ -1,12 +1,13 @@
-//! What the tasks of a world with zones share: the record of its programs, and the histories of its zones.
+//! What the tasks of a scripted world share: its mounts, the record of its programs, and the histories of its zones.
 
-use super::land::{Land, Sights};
-use super::programs::{Program, Run};
-use super::tenants::Site;
+use super::script::Script;
 use super::truth::Truth;
 use crate::common::Common;
 use crate::net::{Group, Life};
-use crate::regions::CLUSTERS;
+use crate::regions::Mounts;
+use crate::zones::land::{Land, Sights};
+use crate::zones::programs::{Program, Run};
+use crate::zones::tenants::Site;
 use farshore_types::zone::ZoneId;
 use farshore_types::{AnyOp, ClusterId, Ino, Locked, LogIndex, Rank, Sequence, SessionId};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -34,7 +35,7 @@ pub struct Sent {
     pub sent_us: u64,
     /// When its client heard that, and in which history.
     pub succeeded: Option<(u64, History)>,
-    /// As [`super::session::Session::lock`].
+    /// As [`crate::zones::session::Session::lock`].
     pub lock: Option<(ZoneId, u64)>,
 }
 
@@ -82,6 +83,12 @@ impl Record {
         self.histories.get(&epoch).copied().unwrap_or_default()
     }
 
+    /// Whether several histories have this count of failovers.
+    pub fn has_rivals(&self, failovers: u32) -> bool {
+        let mut having = self.histories.values().filter(|history| history.0.failovers == failovers);
+        having.next().is_some_and(|first| having.any(|other| other != first))
+    }
+
     /// Whether a failover that may end this history has begun or was ordered.
     pub fn is_challenged(&self, history: History) -> bool {
         self.promotions.keys().any(|(count, _)| *count > history.0.failovers)
@@ -91,6 +98,8 @@ impl Record {
 
 pub struct World {
     pub common: Arc<Common>,
+    pub script: Script,
+    pub mounts: Mounts,
     /// The side channel through which writers take turns.
     pub baton: tokio::sync::Mutex<()>,
     /// The sessions in which a script itself writes, by their regions.
@@ -105,14 +114,18 @@ pub struct World {
     truth: Mutex<Truth>,
 }
 
-pub fn groups() -> impl Iterator<Item = Group> {
-    CLUSTERS.into_iter().flat_map(|cluster| ZONES.map(|zone| Group { cluster, zone }))
+impl Script {
+    pub(super) fn groups(&self) -> impl Iterator<Item = Group> {
+        self.regions.iter().flat_map(|&cluster| ZONES[..self.last_zones.into()].iter().map(move |&zone| Group { cluster, zone }))
+    }
 }
 
 impl World {
-    pub fn new(common: Arc<Common>) -> Arc<World> {
+    pub fn new(common: Arc<Common>, script: Script) -> Arc<World> {
         Arc::new(World {
             common,
+            script,
+            mounts: Mounts::default(),
             baton: Default::default(),
             scripted: Mutex::default(),
             has_workers: watch::Sender::new(true),
@@ -158,7 +171,17 @@ impl World {
 
     /// Sleeps for a drawn number of milliseconds within these bounds.
     pub async fn dawdle(&self, low: u64, high: u64) {
-        SimRuntime::sleep(Duration::from_micros(self.common.dice.between(low * 1000, high * 1000))).await;
+        self.dawdle_us((low * 1000, high * 1000)).await;
+    }
+
+    pub async fn dawdle_us(&self, (low, high): (u64, u64)) {
+        SimRuntime::sleep(Duration::from_micros(self.common.dice.between(low, high))).await;
+    }
+
+    /// Whether a failover has begun or was ordered.
+    pub fn has_failed_over(&self) -> bool {
+        drop(self.truth());
+        self.record().is_challenged(History::default())
     }
 
     /// The highest epoch that any zone 0 has begun.

@@ -1,15 +1,14 @@
 //! Carries out the steps of a script: faults, and the commands of operators.
 
-use super::programs::{Program, Run};
 use super::script::Step;
 use super::world::{World, ZONES};
-use super::{checks, until, within};
+use super::{FULL_SYNC_EVERY_US, checks, until, within};
 use crate::net::Group;
 use crate::nodes::{self, Loss};
 use crate::oracle::Place;
-use crate::regions::{CLUSTERS, FULL_SYNC_EVERY_US};
 use crate::resting;
 use crate::world::look;
+use crate::zones::programs::{Program, Run};
 use farshore_types::zone::ZoneId;
 use farshore_types::{ClusterId, Freeze, Grant, Locked, Rank, Role, Token, TokenId};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -37,6 +36,9 @@ impl World {
     pub async fn take(self: &Arc<Self>, step: Step) -> Result<(), String> {
         let (common, net) = (&self.common, &self.common.net);
         self.say(format!("STEP {step:?}"));
+        if step.silences() {
+            self.mounts.fall_silent();
+        }
         let is_far = |group: Group| move |other: Group| other.cluster != group.cluster;
         let is_beside = |group: Group| move |other: Group| other.cluster == group.cluster && other != group;
         match step {
@@ -44,16 +46,22 @@ impl World {
             Step::Heal => self.heal().await?,
             Step::KillLeader(group) => nodes::leader(net, group).into_iter().try_for_each(|at| self.kill(at))?,
             Step::Kill(group) => net.places(group).into_iter().try_for_each(|at| self.kill(at))?,
+            Step::PauseLeader(group) => nodes::leader(net, group).into_iter().for_each(|at| net.pause(at, true)),
+            Step::TransferLead(group) => drop(self.call(group, AdminCall::StepDown).await),
             Step::Write(region, zone) => self.write(region, ZoneId(zone)).await,
             Step::Depose(group, loyal) => self.depose(group, Group { zone: ZoneId(loyal), ..group }),
-            Step::Detach(group) => self.links(group, is_beside(group)).into_iter().for_each(|(a, b)| net.lines.sever(a, b)),
-            Step::Separate(group) => self.links(group, is_far(group)).into_iter().for_each(|(a, b)| net.lines.sever(a, b)),
+            Step::Detach(group) => self.sever(group, is_beside(group)),
+            Step::Separate(group) => self.sever(group, is_far(group)),
+            Step::Sever(one, other) => self.sever(one.into(), |group| group.cluster == other),
+            Step::Cut(one, other) => net.set_cut(one, other, true),
             Step::SlowAnswers(group, ms) => self.delay(group, is_beside(group), ms),
             Step::Late(group, ms) => self.delay(group, is_far(group), ms),
+            Step::LateFeed(cluster, ms) => net.lines.delay(cluster, ms * 1000),
+            Step::SlowPeers(group, ms) => self.delay(group, |other| other == group, ms),
             Step::SlowDisks(group, ms) => {
                 net.places(group).into_iter().for_each(|at| common.oracle.storages()[at].disk.flush_every(ms * 1000))
             }
-            Step::CutOff(cluster) => CLUSTERS.into_iter().for_each(|other| net.set_cut(cluster, other, other != cluster)),
+            Step::CutOff(cluster) => self.script.regions.iter().for_each(|&other| net.set_cut(cluster, other, other != cluster)),
             Step::PurgeLogs(group) => self.purge_logs(group).await,
             Step::AwaitSnapshot(group) => until(self, "a snapshot is taken", async || self.check_snapshot(group)).await?,
             Step::AddZones(count) => until(self, "the zones are added", async || self.add_zones(count).await).await?,
@@ -76,6 +84,7 @@ impl World {
             Step::Failback => until(self, "all clusters follow the primary", async || self.fail_back().await).await?,
             Step::Recover(cluster, zones) => self.recover(cluster, zones).await?,
             Step::Converge => until(self, "the world has converged", async || checks::check_converged(self).await).await?,
+            Step::Mounts(step) => self.take_for_mounts(step).await?,
         }
         look(common)
     }
@@ -102,6 +111,10 @@ impl World {
         others.flat_map(|other| net.places(group).into_iter().map(move |own| (own, other))).collect()
     }
 
+    fn sever(&self, group: Group, is_chosen: impl Fn(Group) -> bool) {
+        self.links(group, is_chosen).into_iter().for_each(|(own, other)| self.common.net.lines.sever(own, other));
+    }
+
     fn depose(&self, group: Group, loyal: Group) {
         let leader = nodes::leader(&self.common.net, group);
         let peers = self.links(group, |other| other == group).into_iter().filter(|(own, _)| Some(*own) == leader);
@@ -126,7 +139,7 @@ impl World {
         nodes::kill(&self.common, at, if self.common.dice.chance(200) { Loss::State } else { Loss::Unflushed })
     }
 
-    async fn heal(&self) -> Result<(), String> {
+    async fn heal(self: &Arc<Self>) -> Result<(), String> {
         let common = &self.common;
         common.net.heal();
         self.has_workers.send_replace(true);
@@ -136,6 +149,7 @@ impl World {
                 nodes::start(common, at, FULL_SYNC_EVERY_US).await?;
             }
         }
+        self.heal_mounts();
         Ok(())
     }
 
@@ -237,7 +251,7 @@ impl World {
     }
 
     async fn check_unopposed(&self) -> Result<(), String> {
-        for cluster in CLUSTERS {
+        for &cluster in self.script.regions {
             if self.standing(cluster.into()).await.is_some_and(|standing| !standing.promised.allows(self.rank().failovers)) {
                 return Err(format!("liveness: cluster {cluster} has voted against a primary that works"));
             }
@@ -268,7 +282,7 @@ impl World {
     }
 
     pub async fn fail_back(&self) -> Result<(), String> {
-        for cluster in CLUSTERS.into_iter().filter(|cluster| *cluster != self.primary().cluster) {
+        for cluster in self.script.regions.iter().copied().filter(|cluster| *cluster != self.primary().cluster) {
             done(self.hand_over(cluster.into(), HandoverCall::Rejoin).await)?;
         }
         Ok(())

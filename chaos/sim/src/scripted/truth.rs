@@ -2,14 +2,14 @@
 //!
 //! It knows a state only by its chain, and uses no watermark, before-image or stored boundary.
 
-use super::census::Census;
-use super::land::Land;
-use super::survey::{self, Survey};
-use super::tenants::Site;
 use super::world::{History, Record, RequestId, World, ZONES};
 use crate::model::Model;
 use crate::net::Group;
 use crate::oracle::{NodeStorage, Place, canonical_at, or_unreadable};
+use crate::zones::census::Census;
+use crate::zones::land::Land;
+use crate::zones::survey::{self, Survey};
+use crate::zones::tenants::Site;
 use farshore_meta::PartRole;
 use farshore_meta::kv::{KvRead, Store};
 use farshore_primary::local;

@@ -1,12 +1,11 @@
 //! Judges the volume at each cut, at each `recoverable` and floor, in each failover, and at the end.
 
-use super::census::Census;
-use super::survey::Atlas;
 use super::truth::{State, Truth};
-use super::world::{Record, World, ZONES, groups};
+use super::world::{Record, World, ZONES};
 use crate::net::Group;
 use crate::oracle::or_unreadable;
-use crate::regions::CLUSTERS;
+use crate::zones::census::Census;
+use crate::zones::survey::Atlas;
 use farshore_meta::kv::Store;
 use farshore_primary::handover::losses;
 use farshore_types::zone::{Cut, PartOp, ZoneId};
@@ -76,7 +75,7 @@ fn check_rewinds(left: &BTreeMap<Group, Rank>, standing: &Standing) -> Result<()
 fn check_start(world: &World, truth: &Truth, standing: &Standing) -> Result<(), String> {
     let [.., parent, epoch] = &standing.lineage.0[..] else { return Ok(()) };
     let cut = Cut { rank: parent.rank(), index: epoch.start };
-    for group in groups().filter(|group| group.cluster == standing.cluster && standing.role.is_primary()) {
+    for group in world.script.groups().filter(|group| group.cluster == standing.cluster && standing.role.is_primary()) {
         if let Some(start) = truth.head(group).filter(|head| head.facts().rank == cut.rank).and_then(|head| head.at_cut(cut))
             && let Some(life) = world.leader(group)
             && or_unreadable(life.node.state.read(|kv| farshore_meta::reachable_until(kv, start.index)))? != Some(start.index)
@@ -201,7 +200,7 @@ fn check_floor(world: &World, heads: &[State], standing: &Standing) -> Result<()
 /// Says why the clusters do not have all entries and all blocks of the winning history.
 pub async fn check_converged(world: &World) -> Result<(), String> {
     let count = world.truth().winner(ZoneId::FIRST).facts().zones();
-    for group in groups().filter(|group| usize::from(group.zone.0) < count) {
+    for group in world.script.groups().filter(|group| usize::from(group.zone.0) < count) {
         let standing = world.standing(group).await.ok_or_else(|| format!("{group:?} has no leader"))?;
         let Standing { chain, applied, recoverable, blocks_behind, role, .. } = standing;
         let (is_current, epoch) = (standing.lineage.rank() == world.rank(), standing.lineage.head_id());
@@ -233,10 +232,12 @@ pub fn check_tidy(world: &World) -> Result<(), String> {
     }
     Census::of_volume(&volume).iter().try_for_each(Census::check_settled)?;
     Atlas::of(&volume).iter().try_for_each(Atlas::check_settled)?;
-    CLUSTERS.into_iter().try_for_each(|region| check_blocks("copies", world, region, &volume))?;
+    world.script.regions.iter().copied().try_for_each(|region| check_blocks("copies", world, region, &volume))?;
     let blocks = volume.iter().flat_map(|state| &state.branch.model.blocks);
     for (block, _) in blocks.filter(|(_, interval)| interval.dropped.is_some()) {
-        if let Some(region) = CLUSTERS.into_iter().find(|region| world.common.buckets.get(*region, *block).is_some()) {
+        if let Some(region) =
+            world.script.regions.iter().copied().find(|region| world.common.buckets.get(*region, *block).is_some())
+        {
             return Err(format!("region {region} keeps the dropped block {block}"));
         }
     }
@@ -252,7 +253,7 @@ fn is_listed(op: &AnyOp) -> bool {
 
 async fn manifest(world: &World, zone: ZoneId) -> Result<Manifest, String> {
     let (primary, mut parts, mut last_sequences) = (world.rank().epoch.cluster, vec![], vec![]);
-    for group in groups().filter(|group| group.zone == zone) {
+    for group in world.script.groups().filter(|group| group.zone == zone) {
         let (standing, life) =
             world.standing(group).await.zip(world.leader(group)).ok_or_else(|| format!("{group:?} has no leader"))?;
         let (mut records, mut next) = (vec![], Some(vec![]));
