@@ -277,7 +277,10 @@ async fn serving(deployment: &Deployment, region: &RegionSpec) -> Result<(), Err
     retry(deployment, &format!("{} to serve", region.name), || async {
         check_not_halted(&caller.leader_health(region).await?)?;
         let view: LagView = caller.ask(region, &AdminCall::Lag).await?.try_into()?;
-        let closed = view.regions.into_iter().find_map(|line| line.closed);
+        let closed = view.regions.into_iter().find_map(|line| {
+            let copy = line.copy.map(|leader| format!("a copy of its cluster runs, led by {leader}: see runbooks/older-copy.md"));
+            line.closed.map(|why| copy.unwrap_or(why))
+        });
         closed.map_or(Ok(()), |message| Err(AdminError::NotYet { address: String::new(), message }))
     })
     .await

@@ -1,7 +1,8 @@
 //! Hands each call that only the leader accepts to the module that answers it.
 
 use super::{Admin, Failure, accepted};
-use crate::replicate::handover::lacking;
+use crate::replicate::handover::{MAY_BE_COPY, lacking};
+use crate::serve::audit;
 use farshore_types::load::LoadStep;
 use farshore_types::zone::{MoveChange, MoveEnd};
 use farshore_types::{ClusterId, Control, Grant, Locked, Setting, SharedBody};
@@ -34,9 +35,21 @@ pub(crate) fn needs_tasks(call: &AdminCall) -> bool {
 }
 
 impl Admin<'_> {
+    /// A primary that may be a copy confirms no change, because its original would never get it (law 19). It still takes the steps of a
+    /// handover, which choose a history. Once it has halted, its state refuses changes for good.
+    fn check_not_copy(&self, call: &AdminCall) -> Result<(), Failure> {
+        let may_be_copy = self.observations.handover().gate.may_be_copy;
+        let is_change = || !matches!(call, AdminCall::Handover { .. }) && audit::of_call(call).is_some();
+        if may_be_copy && is_change() && self.state.role()?.is_primary() && !self.has_halted()? {
+            return Err(Failure::NotYet(format!("{} takes no changes: {MAY_BE_COPY}", self.config.region)));
+        }
+        Ok(())
+    }
+
     /// Carries out the calls that only the leader accepts.
     pub(super) async fn lead(&self, call: AdminCall, grant: Grant) -> Result<AdminAnswer, Failure> {
         self.consensus.confirm_lead().await?;
+        self.check_not_copy(&call)?;
         if follows_junctions(&call) {
             self.shared_log.link.learn_decision(&self.shared_log).await?;
         }

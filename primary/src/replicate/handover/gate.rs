@@ -13,6 +13,8 @@ const AWAY_US: u64 = 5_000_000;
 const ASK_US: u64 = 5_000_000;
 /// How long a voter's lease lasts, from before the primary asked for it.
 pub const LEASE_US: u64 = 8_000_000;
+pub(crate) const MAY_BE_COPY: &str =
+    "it has started after a reboot or on a copy of its disks, and asks its bucket for some seconds whether it runs elsewhere too";
 
 /// All times are on the node's boot clock.
 #[derive(Debug, Default)]
@@ -125,9 +127,7 @@ impl Gate {
             return Some("it is going back to the last state whose blocks are all in its bucket");
         }
         if self.may_be_copy {
-            return Some(
-                "it has started after a reboot or on a copy of its disks, and asks its bucket whether it runs elsewhere too",
-            );
+            return Some(MAY_BE_COPY);
         }
         if let Some((failovers, until)) = self.lease {
             return (failovers != epoch.failovers || now >= until)

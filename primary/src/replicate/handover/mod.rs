@@ -14,6 +14,7 @@ pub mod steps;
 
 pub use crate::machine::history::{self, fork};
 pub use crate::machine::losses;
+pub(crate) use gate::MAY_BE_COPY;
 pub use gate::{Gate, LEASE_US};
 pub use recorder::Recorder;
 
