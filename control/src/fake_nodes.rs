@@ -8,6 +8,7 @@ use farshore_wire::v1::admin_server::{Admin, AdminServer};
 use farshore_wire::v1::{AdminReply, AdminRequest};
 use farshore_wire::zone::ZoneView;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use tokio::net::TcpListener;
 use tonic::transport::server::Server;
@@ -47,17 +48,19 @@ pub fn operator() -> Identity {
 pub async fn start(topology: &Topology, says: impl Fn(&str) -> (u64, &'static str)) -> (Topology, Calls) {
     let (mut moved, calls) = (BTreeMap::new(), Calls::default());
     for member in topology.nodes() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        moved.insert(member.node.listen, listener.local_addr().unwrap());
         let (region, (epoch, primary)) = (member.region.name.clone(), says(&member.region.name));
         let role = if region == primary { Role::Primary } else { Role::Mirror };
         let health = Health { region, epoch, primary: Some(primary.to_owned()), role, is_leader: true, ..Health::default() };
-        let node = AdminServer::new(Node { health, calls: calls.clone() });
-        tokio::spawn(
-            Server::builder()
-                .add_service(node)
-                .serve_with_incoming(farshore_wire::accept::incoming(listener, Identity::sample(Holder::Node))),
-        );
+        moved.insert(member.node.listen, serve(health, calls.clone()).await);
     }
     (topology.readdressed(|address| *moved.get(&address).unwrap_or(&address)).unwrap(), calls)
+}
+
+/// Starts one node on a free port.
+pub async fn serve(health: Health, calls: Calls) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let incoming = farshore_wire::accept::incoming(listener, Identity::sample(Holder::Node));
+    tokio::spawn(Server::builder().add_service(AdminServer::new(Node { health, calls })).serve_with_incoming(incoming));
+    address
 }

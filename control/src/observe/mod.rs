@@ -41,6 +41,7 @@ use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::{AdminAnswer, AdminCall, Health, MembersView};
 use farshore_wire::admin_client::AdminError;
+use farshore_wire::dial::Obstacle;
 use farshore_wire::health::Outage;
 use farshore_wire::tls::Identity;
 use farshore_wire::view::{LagView, NodeView, ReplicationView, SessionView, StatusView};
@@ -56,6 +57,8 @@ use std::time::{Duration, Instant};
 
 /// A cluster is asked about every second. After this time the next answer of a second primary is overdue.
 const RIVAL_FOR: Duration = Duration::from_secs(3);
+/// After this time without a node's answer, its leader is asked about it.
+const SLOW: Duration = Duration::from_secs(1);
 
 /// When a leader has not answered for this long, its nodes are asked meanwhile, so that the cause is known as soon as the call fails.
 const EXAMINE_AFTER: Duration = Duration::from_millis(500);
@@ -280,19 +283,15 @@ impl Observer {
     }
 
     /// A node's health, and how far its clock is at least from this machine's.
-    async fn health(&self, zone: ZoneId, address: &str) -> Result<(Health, Option<f64>), AdminError> {
-        let before = wall_us();
-        let health = self.caller.for_zone(zone).client().health(address).await?;
+    async fn health(&self, zone: ZoneId, region: &RegionSpec, address: &str) -> Result<(Health, Option<f64>), AdminError> {
+        let (caller, before) = (self.caller.for_zone(zone), wall_us());
+        let health = tokio::select! {
+            health = caller.client().health(address) => health?,
+            error = unheard(&caller, region, address) => return Err(error),
+        };
         let nearest = health.wall_us.clamp(before, wall_us().max(before));
         let offset = (health.wall_us > 0).then(|| (health.wall_us as f64 - nearest as f64) / 1e6);
         Ok((health, offset))
-    }
-
-    #[boxed]
-    pub async fn probe(&self, region: &RegionSpec) -> RegionProbe {
-        let (mut probe, further) = join(self.probe_in(self.caller.zone(), region), self.further_zones(region)).await;
-        self.probe_zones(region, &mut probe, further.ok()).await;
-        probe
     }
 
     #[boxed]
@@ -300,14 +299,18 @@ impl Observer {
         let caller = self.caller.for_zone(zone);
         let addresses = caller.addresses(region);
         // Asks concurrently, because a node that hangs costs a whole timeout.
-        let health = join_all(addresses.iter().map(|address| async move { (address.clone(), self.health(zone, address).await) }));
+        let ask = |address: String| async move {
+            let health = self.health(zone, region, &address).await;
+            (address, health)
+        };
+        let health = join_all(addresses.iter().cloned().map(ask));
         let (mut answers, status) = join(health, self.ask_in(zone, region, &AdminCall::Status)).await;
         let status = if let Ok(AdminAnswer::Status(status)) = status { Some(status) } else { None };
         let of_node = |node: &NodeView| Member { name: node.name.clone(), address: node.address.clone() };
         let members = status.as_ref().map(|status| status.nodes.iter().map(of_node).collect::<Vec<_>>());
         // Also asks nodes that joined since the last probe.
         for Member { address, .. } in members.iter().flatten().filter(|member| !addresses.contains(&member.address)) {
-            answers.push((address.clone(), self.health(zone, address).await));
+            answers.push(ask(address.clone()).await);
         }
         let members = caller.note_members(region, members);
         let mut probe = RegionProbe { region: region.name.clone(), status, members, ..RegionProbe::default() };
@@ -321,6 +324,20 @@ impl Observer {
             }
         }
         probe
+    }
+}
+
+/// Returns once a node that is slow to answer is not heard by its leader either. So only a far node gets the whole deadline of a call.
+async fn unheard(caller: &Caller, region: &RegionSpec, address: &str) -> AdminError {
+    loop {
+        tokio::time::sleep(SLOW).await;
+        if let Some(leader) = caller.leader_in(region)
+            && let Ok(health) = caller.client().health(&leader).await
+            && health.members.iter().any(|member| member.address == address && member.answers == Some(false))
+        {
+            let detail = "no answer, and its leader does not hear it".to_owned();
+            return AdminError::Unreachable { address: address.to_owned(), obstacle: Obstacle::Other, detail };
+        }
     }
 }
 

@@ -163,6 +163,26 @@ fn a_region_that_has_only_a_bucket_has_a_line_by_the_word_of_a_cluster() {
 }
 
 #[tokio::test]
+async fn a_probe_does_not_wait_for_nodes_that_their_leader_does_not_hear() {
+    // They take connections, and never answer.
+    let hanging = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let silent = hanging.each_ref().map(|listener| listener.local_addr().unwrap());
+    let member = |address: std::net::SocketAddr| {
+        let (name, address) = (String::new(), address.to_string());
+        MemberView { id: 0, name, address, voter: true, behind: None, answers: Some(false) }
+    };
+    let health = Health { is_leader: true, members: silent.map(member).into(), ..Health::default() };
+    let nodes = [crate::fake_nodes::serve(health, Default::default()).await, silent[0], silent[1]];
+    let declared = topology().region("us-east").unwrap().nodes.clone();
+    let topology = topology().readdressed(|old| declared.iter().position(|node| node.listen == old).map_or(old, |at| nodes[at]));
+    let caller = Caller::new(crate::fake_nodes::operator(), topology.unwrap(), "demo", Duration::from_secs(24 * 3600));
+    let observer = Observer::of(caller);
+    let probe = observer.probe(observer.topology().region("us-east").unwrap()).await;
+    assert_eq!(probe.health.len(), 1);
+    assert_eq!(Vec::from_iter(probe.errors.into_values()), ["no answer, and its leader does not hear it"; 2]);
+}
+
+#[tokio::test]
 async fn a_world_that_is_down_is_shown_as_down() {
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let mut port = closed.port();

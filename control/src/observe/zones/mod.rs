@@ -170,17 +170,21 @@ impl Observer {
         })
     }
 
-    /// Adds the usage of the further zones, the nodes that run only those, and the problems of their groups.
+    /// Asks a cluster's nodes. The further zones add their usage, the nodes that run only those, and the problems of their groups.
     #[boxed]
-    pub(super) async fn probe_zones(&self, cluster: &RegionSpec, probe: &mut RegionProbe, further: Option<Vec<ZoneId>>) {
-        // While zone 0 is silent, the nodes of further sets may still answer.
-        let declared = (1..self.topology().zones(self.volume())).map(ZoneId);
-        let further =
-            further.unwrap_or_else(|| declared.filter(|zone| self.topology().set_of_zone(cluster, *zone).0.is_some()).collect());
-        let probes = join_all(further.iter().map(|zone| self.probe_in(*zone, cluster))).await;
-        for (zone, own) in further.into_iter().zip(probes) {
-            sum::add_probe(probe, zone, self.caller.for_zone(zone).nodes(cluster), own);
+    pub async fn probe(&self, cluster: &RegionSpec) -> RegionProbe {
+        let further = async {
+            // While zone 0 is silent, the nodes of further sets may still answer.
+            let declared = (1..self.topology().zones(self.volume())).map(ZoneId);
+            let apart = declared.filter(|zone| self.topology().set_of_zone(cluster, *zone).0.is_some());
+            let zones = self.further_zones(cluster).await.unwrap_or_else(|_| apart.collect());
+            join_all(zones.into_iter().map(|zone| async move { (zone, self.probe_in(zone, cluster).await) })).await
+        };
+        let (mut probe, further) = join(self.probe_in(self.caller.zone(), cluster), further).await;
+        for (zone, own) in further {
+            sum::add_probe(&mut probe, zone, self.caller.for_zone(zone).nodes(cluster), own);
         }
+        probe
     }
 
     /// Whether a region that has only a bucket has the data that each zone had at the first call, which fills `goals`. No index of the
