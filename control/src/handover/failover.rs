@@ -26,7 +26,7 @@ const PROMOTION_MAX: Duration = Duration::from_secs(120);
 /// How long the other clusters are waited for after the promotion, if all of them were silent before it.
 const ONCE_MORE: Duration = Duration::from_secs(1);
 /// Why a primary that may go back does not do so unasked.
-const NEEDS_FORCE: &str = "it is the primary, and going back to `recoverable` also undoes all that was written since its failover; \
+pub(super) const NEEDS_FORCE: &str = "it is the primary, and going back to `recoverable` also undoes all that was written since its failover; \
                            add --force to do that";
 /// Why a primary does not go back any more.
 const PAST_RETURN: &str =
@@ -293,7 +293,7 @@ pub fn objection(survey: &Survey, target: &Standing, at: At, force: bool) -> Opt
             return Some(format!("{KEEPS_ALL}; leave out --at"));
         }
         if !force {
-            return Some(NEEDS_FORCE.to_owned());
+            return Some(target.refusal(at).unwrap_or(NEEDS_FORCE).to_owned());
         }
     }
     if let Some(why) = target.refusal(at) {

@@ -3,7 +3,7 @@
 use super::absent::{self, Gaps};
 use super::changes::{self, Change};
 use super::clusters::{Clusters, Mount, NEEDED, USUAL, render_mounts, step};
-use super::failover::{FailoverOptions, objection, rivals};
+use super::failover::{FailoverOptions, NEEDS_FORCE, objection, rivals};
 use super::kept;
 use super::survey::Survey;
 use super::zones::Renames;
@@ -207,6 +207,7 @@ fn render(report: &FailoverPreview) -> String {
     text += &match report.old_primary {
         "answers" => match &report.leaderless_zone {
             Some(zone) => format!("{zone} has no leader; its other zones may still take writes, which no mirror applies\n"),
+            None if from == to => format!("{from} is the primary already\n"),
             None => format!("{from} answers: it is not dead\n"),
         },
         "silent" => format!("{from} is silent: it may be dead, or cut off and still taking writes\n"),
@@ -218,7 +219,9 @@ fn render(report: &FailoverPreview) -> String {
     }
     let mut table = Table::new(&["", "--at metadata", "--at data"]);
     let mut row = |title: &str, cell: fn(&Choice) -> String| table.row(vec![title.to_owned(), cell(metadata), cell(data)]);
-    row("possible", |choice| String::from(if choice.possible { "yes" } else { "no" }));
+    row("possible", |choice| {
+        String::from(choice.why_not.as_deref().map_or("yes", |why| if why == NEEDS_FORCE { "with --force" } else { "no" }))
+    });
     row("keeps entries up to", |choice| known(choice.index, |index| index.to_string()));
     row("lost: entries that never arrived", |choice| format!("at least {}", choice.unread_entries_at_least));
     row("lost: operations that did arrive", |choice| known(choice.operations_lost, |lost| counted(choice, lost.to_string())));

@@ -51,7 +51,7 @@ fn go_back(world: &World, directory: &str) {
     assert_eq!(paths(&run(world, MIRROR, FAILOVER)["absent"]), BTreeSet::from([absent.as_str()]));
     let mount = world.mount(MountSpec { name: "after", region: Some(MIRROR), ..MountSpec::default() });
     write_durably(&mount.join(&later), b"later").unwrap();
-    let is_offered = |plan: &String| plan.contains("--at data --accept-divergence --force");
+    let is_offered = |plan: &String| plan.contains("with --force") && plan.contains("--at data --accept-divergence --force");
     wait_until("the way back", || world.operate(MIRROR, "failover demo --to eu-west --dry-run").done().text(), is_offered);
     assert!(refused(world, AT_DATA, 1).contains("add --force"));
     assert!(exists(world, &later));
