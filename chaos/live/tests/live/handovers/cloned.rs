@@ -142,7 +142,7 @@ fn law_19_of_two_copies_that_start_together_none_serves_until_the_other_has_stop
                 twins.run(host, "if farshore up --timeout 5s; then exit 1; fi");
                 twins.wait_fails(host, "status --check", COPIED);
                 twins.run(host, "if echo own | farshore cp - demo:/own --timeout 2s; then exit 1; fi");
-                twins.wait_fails(host, "config demo --trash-days 3 --timeout 1s", "main takes no changes");
+                twins.wait_fails(host, "token create demo --read-write --out token --timeout 1s", "main takes no changes");
             });
         }
     });
