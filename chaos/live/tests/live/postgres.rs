@@ -108,9 +108,7 @@ fn law_13_a_database_under_load_is_whole_after_the_steps_of_the_runbook() {
     let safe = work_until_the_loss(&world);
     world.kill_node("use-a");
     world.kill_bucket(PRIMARY);
-    for step in ["failover", "config"] {
-        world.operate(MIRROR, &from_runbook(step)).done();
-    }
+    world.operate(MIRROR, &from_runbook("failover")).done();
     let mount = mount(&world, MIRROR);
     let server = Postgres::on(&mount);
     server.start();
