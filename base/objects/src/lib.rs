@@ -49,7 +49,7 @@ mod transfer;
 
 pub use address::as_url;
 pub use bucket::{Bucket, ListPage, ObjectMeta, PutOutcome, Tag, Tier};
-pub use credentials::{Credentials, CredentialsError, KeyKind, key_file};
+pub use credentials::{Credentials, CredentialsError, KeyKind, key_file, key_names};
 pub use error::BucketError;
 pub use farshore_types::{BucketUrl, BucketUrlError};
 pub use keys::Keys;

@@ -7,24 +7,12 @@ use crate::bucket_args::Source;
 use crate::error::CliError;
 use farshore_control::internal::deployment::tls;
 use farshore_control::internal::enrollment::Host;
-use farshore_objects::{Credentials as Keys, key_file};
+use farshore_objects::{Credentials as Keys, key_file, key_names};
 use farshore_types::BucketKind;
 use farshore_types::topology::{BucketSpec, Credentials, Topology};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// What follows the prefix of `env=PREFIX` and an underscore.
-const FIELDS: [&str; 9] = [
-    "ACCESS_KEY",
-    "SECRET_KEY",
-    "SESSION_TOKEN",
-    "SAS",
-    "ACCESS_TOKEN",
-    "TENANT_ID",
-    "CLIENT_ID",
-    "CLIENT_SECRET",
-    "AUTHORITY_HOST",
-];
 /// The ends of the names of variables whose credentials expire.
 const TEMPORARY: [&str; 2] = ["_SESSION_TOKEN", "_ACCESS_TOKEN"];
 const PROXIES: [&str; 4] = ["HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY", "NO_PROXY"];
@@ -53,7 +41,7 @@ fn buckets(topology: &Topology) -> impl Iterator<Item = &BucketSpec> {
 /// Whether a process reads this variable in order to use the bucket. A profile's `credential_process` needs `PATH`.
 fn reads(bucket: &BucketSpec, name: &str) -> bool {
     let has_keys = match &bucket.credentials {
-        Credentials::Env(prefix) => FIELDS.iter().any(|field| name == format!("{prefix}_{field}")),
+        Credentials::Env(prefix) => key_names().any(|key| name == format!("{prefix}_{}", key.to_uppercase())),
         Credentials::Chain => {
             matches!(name, "HOME" | "PATH") || chain(bucket.url.kind()).0.iter().any(|start| name.starts_with(start))
         }

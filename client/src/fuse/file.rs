@@ -10,6 +10,7 @@
 use super::ROOT_UID;
 use super::attr::{GENERATION, file_attr};
 use super::caller::{Caller, Thread, Writers};
+use super::guard::Visitor;
 use super::kernel_cache::PageDrop;
 use super::retries::{CHANGES_MAX, Retry};
 use super::shared::{Answer, Shared, errno, errno_of_names};
@@ -149,7 +150,7 @@ impl Shared {
                 if !retry.as_ref().is_some_and(|retry| retry.has_found(ino)) {
                     shared.guard_path(visitor, ino, Need::Open { ino, read: wanted.read, write: wanted.write }).await?;
                 }
-                shared.open_named(caller.thread, ino, wanted, retry.as_ref()).await
+                shared.open_named(visitor, ino, wanted, retry.as_ref()).await
             };
             let (handle, attr) = opened.await.inspect_err(|errno| shared.retries.note(caller.thread, *errno))?;
             shared.kernel.summaries.learn(&attr);
@@ -186,18 +187,21 @@ impl Shared {
         self.answer_or(request, reply, work, done, move |(number, _)| shared.release_abandoned(number));
     }
 
-    /// Opens an inode. Fails with ESTALE if another client has replaced or removed it while the kernel had its name cached.
+    /// Opens an inode. Fails with ESTALE if another client has replaced or removed it while the kernel had its name cached, or if a
+    /// failover may have undone that name.
     async fn open_named(
         &self,
-        thread: Thread,
+        visitor: Visitor,
         ino: Ino,
         wanted: crate::volume::OpenFlags,
         retry: Option<&Retry>,
     ) -> Result<(crate::volume::FileHandle, Attr), Errno> {
         let (handle, attr) = self.open_file(ino, wanted).await.map_err(gone)?;
         // A file in the trash has 0 links too. It is meant only if the kernel finds it again after resolving the path anew.
-        let may_reopen = || (!attr.is_orphan() || self.kernel.is_open(ino)) && self.reopens.is_repeated(thread, &attr);
-        if attr.nlink > 0 || retry.is_some_and(|retry| retry.has_found(ino)) || may_reopen() {
+        let may_reopen = || (!attr.is_orphan() || self.kernel.is_open(ino)) && self.reopens.is_repeated(visitor.thread, &attr);
+        let may_be_undone =
+            retry.is_none() && self.volume.session().has_left_history() && self.invalidations.doubts_names(visitor.since.time());
+        if !may_be_undone && (attr.nlink > 0 || retry.is_some_and(|retry| retry.has_found(ino)) || may_reopen()) {
             return Ok((handle, attr));
         }
         let _ = self.volume.release(handle).await;

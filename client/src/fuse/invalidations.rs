@@ -208,6 +208,12 @@ impl Invalidations {
         *self.doubtful_until.locked() = Some(Instant::now() + AGE_MAX);
     }
 
+    /// Whether a request that has arrived at this time may have come by such a name.
+    pub fn doubts_names(&self, arrived: Instant) -> bool {
+        self.receive();
+        self.doubtful_until.locked().is_some_and(|until| arrived < until)
+    }
+
     /// Waits until the kernel has no name and no attributes whose change the volume has heard of by now. The caller's request must have
     /// locked no directory.
     pub async fn completed(&self) {

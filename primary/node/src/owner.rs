@@ -64,6 +64,7 @@ pub async fn run(deployment: Deployment, node: Arc<Node>, place: Place) {
 }
 
 /// A node that has followed others for as long as a claim takes needs no claim of its own, so its later election delays nobody.
+/// It polls, because only the passing of time without a change ends the wait.
 async fn settle_as_follower(node: &Node, place: &Place) {
     let mut since = Instant::now();
     while place.is_new() {

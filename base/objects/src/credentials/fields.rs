@@ -36,6 +36,11 @@ const VENDORS: [&str; 8] = ["", "aws", "s3", "minio", "azure", "azurestorage", "
 /// What stands between the cells of a table.
 const DELIMITERS: [u8; 3] = *b",;\t";
 
+/// Farshore's own names of all keys. In capitals, they are the ends of the variables of `env=PREFIX`.
+pub fn key_names() -> impl Iterator<Item = &'static str> {
+    KEYS.iter().map(|key| key.exact[0])
+}
+
 /// One value of a key.
 pub(super) struct Field {
     /// Farshore's own name of the key.

@@ -8,6 +8,7 @@ mod line;
 #[cfg(test)]
 mod spellings;
 
+pub use fields::key_names;
 pub use file::key_file;
 
 use crate::keys::Reader;

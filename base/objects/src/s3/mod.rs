@@ -34,7 +34,7 @@ use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use aws_sdk_s3::operation::head_object::HeadObjectOutput;
 use aws_sdk_s3::operation::put_object::{PutObjectError, PutObjectOutput};
 use aws_sdk_s3::primitives::{ByteStream, DateTime, SdkBody};
-use aws_sdk_s3::types::{ChecksumMode, EncodingType, ObjectStorageClass, StorageClass};
+use aws_sdk_s3::types::{EncodingType, ObjectStorageClass, StorageClass};
 use bytes::Bytes;
 use checksum::Checksums;
 use farshore_types::Timestamp;
@@ -143,14 +143,7 @@ impl Service for S3 {
     }
 
     async fn own_sum(&self, target: Target<'_>) -> Result<Option<OwnSum>, Failure> {
-        let request = self
-            .client(target)
-            .await?
-            .head_object()
-            .bucket(self.url.bucket())
-            .key(target.key())
-            .checksum_mode(ChecksumMode::Enabled);
-        let answer = request.send().await.map_err(|error| target.failure(&error))?;
+        let answer = self.head_with_sum(target).await?;
         let stored = meta(target.object, bytes(answer.content_length()), answer.metadata(), None, None).crc32c;
         Ok(checksum::of_whole(&answer).or(stored.map(OwnSum::of_crc32c)))
     }

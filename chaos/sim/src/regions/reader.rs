@@ -166,14 +166,17 @@ async fn open(world: &World, mount: &Mount, writer: usize, file: u32) -> Option<
 
 /// Looks a directory's file up and opens it, as the kernel does. Returns the last answer. The inode stays open if it has a name.
 async fn walk(mount: &Mount, directory: Vec<u8>) -> Option<Answer> {
-    let mut ino = Ino::ROOT;
+    let (mut ino, histories) = (Ino::ROOT, mount.session().histories);
     for name in [directory, NAME.to_vec()] {
         let answer = mount.query(Query::Lookup { parent: ino, name }).await?;
         let Ok(QueryReply::Attr(attr)) = &answer.result else { return Some(answer) };
         ino = attr.ino;
     }
     mount.session().begin_use(ino);
-    let answer = mount.query(Query::Open { ino }).await;
+    let mut answer = mount.query(Query::Open { ino }).await;
+    if let Some(answer) = answer.as_mut().filter(|_| mount.session().histories != histories) {
+        answer.result = Err(ErrorKind::Stale);
+    }
     if !matches!(&answer, Some(Answer { result: Ok(QueryReply::Attr(attr)), .. }) if attr.nlink > 0) {
         mount.session().end_use(ino);
     }

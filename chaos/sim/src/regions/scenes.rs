@@ -182,6 +182,7 @@ impl Stage<'_> {
     async fn racing_mark(&self, parent: Ino) -> Result<(), String> {
         for round in 0..RACES {
             let directory = self.make(parent, &[b'a' + round], NewNode::Directory).await?;
+            // The mirror gets the directory meanwhile. A query that waited for it would ask for the promise too early.
             SimRuntime::sleep(2 * LAG).await;
             let (asked, made) =
                 tokio::join!(find(&self.reader, lookup(directory, OTHER)), self.make(directory, NAME, NewNode::File));

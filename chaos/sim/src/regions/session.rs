@@ -99,6 +99,8 @@ pub struct Session {
     is_known: bool,
     /// Counts the sessions that have ended.
     pub generation: u64,
+    /// Counts the histories that this client has left.
+    pub histories: u64,
     /// The count of failovers in the primary's last welcome.
     failovers: u32,
     /// For a write-back mount: the inodes that others have changed or recalled, until its journal takes them.
@@ -136,6 +138,7 @@ impl Session {
             id,
             is_known: false,
             generation: 0,
+            histories: 0,
             failovers: 0,
             invalidated: vec![],
             writing: None,
@@ -270,6 +273,7 @@ impl Session {
     pub fn refused(&mut self, why: Why) {
         if why == Why::Stale {
             self.streams.history_left();
+            self.histories += 1;
         }
         if matches!(why, Why::Stale | Why::SessionLost) {
             self.common.trace.say(format!("{} ends its session: {why:?}", self.name));

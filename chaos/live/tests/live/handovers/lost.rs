@@ -187,3 +187,25 @@ fn law_20_a_failover_at_data_leaves_nothing_dangling_and_keeps_what_was_not_comm
     complete_manifest(&world);
     assert_exported(&world, "lost", "kept", b"new");
 }
+
+#[test]
+fn law_9_an_open_that_waits_through_a_failover_follows_no_name_that_was_undone() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let flags = &["--cache-size", "0", "--entry-cache", "10m", "--dir-entry-cache", "10m", "--attr-cache", "10m"];
+    let near = world.mount(MountSpec { name: "near", region: None, flags, within: Some(15 * SOON) });
+    write_durably(&near.join("report"), b"old").unwrap();
+    write_durably(&near.join("draft"), b"").unwrap();
+    world.wait_recoverable();
+    world.kill_region(MIRROR);
+    write_durably(&near.join("draft"), b"new").unwrap();
+    fs::rename(near.join("draft"), near.join("report")).unwrap();
+    assert_eq!(fs::metadata(near.join("report")).unwrap().len(), 3);
+    world.kill_region(PRIMARY);
+    std::thread::scope(|scope| {
+        let read = scope.spawn(|| fs::read_to_string(near.join("report")));
+        world.start_region(MIRROR);
+        run(&world, MIRROR, FAILOVER);
+        assert_eq!(read.join().unwrap().unwrap(), "old");
+    });
+}
