@@ -160,7 +160,15 @@ impl Link {
             return Ok(());
         }
         let is_open = !self.zone.is_first() && self.state.read(farshore_meta::open_transfer)?.is_some();
-        if is_open && self.state.role()? == Role::Primary { Box::pin(self.catch_up(log)).await } else { Ok(()) }
+        if !is_open {
+            return Ok(());
+        }
+        match self.state.role()? {
+            Role::Primary => Box::pin(self.catch_up(log)).await,
+            // It carries out no order any more, although zone 0 may not know of the fence yet.
+            Role::Fenced => Err(ProposeError::Unknown(format!("zone {} was fenced during a transfer", self.zone))),
+            _ => Ok(()),
+        }
     }
 
     pub(super) async fn prove_lead(&self) -> Result<(), ProposeError> {

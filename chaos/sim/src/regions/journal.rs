@@ -278,7 +278,14 @@ impl Journal {
     /// `None` if the commits must begin again.
     async fn attempt(&self, world: &World) -> Option<()> {
         let generation = self.mount.session().generation;
-        let Ok(Reply::Journal { applied }) = self.call(generation, self.open()).await? else { return None };
+        let applied = match self.call(generation, self.open()).await? {
+            Ok(Reply::Journal { applied }) => applied,
+            Ok(Reply::Reserved { applied, room }) => {
+                self.inner().state.reserved(room);
+                applied
+            }
+            _ => return None,
+        };
         self.inner().state.resume(applied, now_us());
         self.inner().returned.retain(|returned| returned.sequence > applied);
         let mut uploads = Uploads::default();

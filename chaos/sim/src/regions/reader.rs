@@ -198,10 +198,10 @@ pub async fn hold_files(world: Arc<World>, mount: Arc<Mount>) {
 async fn hold(world: &Arc<World>, mount: &Mount, (writer, file): (usize, u32)) {
     let opened_us = now_us();
     let Some(ino) = open(world, mount, writer, file).await else { return };
-    let end_us = now_us() + world.common.dice.between(HOLD_US.0, HOLD_US.1);
+    let (end_us, histories) = (now_us() + world.common.dice.between(HOLD_US.0, HOLD_US.1), mount.session().histories);
     while mount.is_alive() && now_us() < end_us {
         world.dawdle_us(REREAD_US).await;
-        stat(world, mount, (writer, file), ino).await;
+        stat(world, mount, (writer, file), (ino, histories)).await;
         if let Some(Err(kind)) = fetch(world, mount, ino).await {
             if !world.has_failed_over() && !world.mounts.may_have_lost(opened_us) {
                 let number = mount.number;
@@ -216,8 +216,8 @@ async fn hold(world: &Arc<World>, mount: &Mount, (writer, file): (usize, u32)) {
     mount.session().end_use(ino);
 }
 
-/// Records the attributes of an open file, which the cache may answer.
-async fn stat(world: &World, mount: &Mount, (writer, file): (usize, u32), ino: Ino) -> Option<()> {
+/// Records the attributes of an open file, which the cache may answer. A handle of an earlier history is stale, and shows nothing.
+async fn stat(world: &World, mount: &Mount, (writer, file): (usize, u32), (ino, histories): (Ino, u64)) -> Option<()> {
     mount.awake().await?;
     let (began, cached) = (now_us(), mount.session().cached(ino));
     let Answer { result, failovers, is_late, .. } = match cached {
@@ -228,6 +228,7 @@ async fn stat(world: &World, mount: &Mount, (writer, file): (usize, u32), ino: I
     if let (Ok(QueryReply::Attr(attr)), Consistency::CloseToOpen) = (result, mount.client.consistency)
         && attr.nlink > 0
         && !is_late
+        && mount.session().histories == histories
     {
         let (mount, guarantee, found) = (Some(mount.number), Guarantee::Age(AGE_US), Some(attr.size));
         world.mounts.history().reads.push(Read { mount, guarantee, writer, file, began, ended: now_us(), failovers, found });
