@@ -265,6 +265,9 @@ pub struct VolumeView {
     pub compression: Option<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub encrypted: bool,
+    /// By region: the other region to whose bucket an operator has sent its clients.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub redirected: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

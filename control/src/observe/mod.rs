@@ -21,6 +21,7 @@ impl Deployment {
 
 #[cfg(test)]
 mod tests;
+mod unheard;
 mod verdict;
 mod watermarks;
 pub(crate) mod zones;
@@ -41,8 +42,7 @@ use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::{AdminAnswer, AdminCall, Health, MembersView};
 use farshore_wire::admin_client::AdminError;
-use farshore_wire::dial::Obstacle;
-use farshore_wire::health::Outage;
+use farshore_wire::health::{Outage, OutageKind};
 use farshore_wire::tls::Identity;
 use farshore_wire::view::{LagView, NodeView, ReplicationView, SessionView, StatusView};
 use farshore_wire::wall_us;
@@ -57,8 +57,6 @@ use std::time::{Duration, Instant};
 
 /// A cluster is asked about every second. After this time the next answer of a second primary is overdue.
 const RIVAL_FOR: Duration = Duration::from_secs(3);
-/// After this time without a node's answer, its leader is asked about it.
-const SLOW: Duration = Duration::from_secs(1);
 
 /// When a leader has not answered for this long, its nodes are asked meanwhile, so that the cause is known as soon as the call fails.
 const EXAMINE_AFTER: Duration = Duration::from_millis(500);
@@ -152,7 +150,12 @@ impl Observer {
     /// Asks all clusters for the lag. A cluster that does not answer keeps its last figures.
     #[boxed]
     pub async fn poll_lag(&self) -> LagView {
-        let asked = self.topology().clusters().map(|region| async move { (region, self.ask_lag(region).await) });
+        let asked = self.topology().clusters().map(|region| async move {
+            tokio::select! {
+                answer = self.ask_lag(region) => (region, answer),
+                cause = unheard::region(&self.caller, region) => (region, Err(Outage { kind: OutageKind::Unreachable, cause })),
+            }
+        });
         // All answers get the same time, so that a slow cluster does not make the others' answers old.
         let (answers, now) = (join_all(asked).await, Instant::now());
         for (region, answer) in answers {
@@ -235,7 +238,17 @@ impl Observer {
 
     /// Asks every node and cluster now, also for the lag. `pid_of` returns a bucket server's process id by the process's name.
     pub async fn status(&self, pid_of: impl Fn(&str) -> Option<u32>) -> StatusView {
-        let probes = self.topology().clusters().map(|region| self.probe(region));
+        let probes = self.topology().clusters().map(|region| async move {
+            let silent = |cause: String| {
+                let errors = self.caller.addresses(region).into_iter().map(|address| (address, cause.clone())).collect();
+                let members = self.caller.note_members(region, None);
+                RegionProbe { region: region.name.clone(), errors, members, ..RegionProbe::default() }
+            };
+            tokio::select! {
+                probe = self.probe(region) => probe,
+                cause = unheard::region(&self.caller, region) => silent(cause),
+            }
+        });
         let (probes, lag) = join(join_all(probes), self.poll_lag()).await;
         merge_status(self.topology(), &probes, &lag, pid_of, wall_us())
     }
@@ -287,7 +300,7 @@ impl Observer {
         let (caller, before) = (self.caller.for_zone(zone), wall_us());
         let health = tokio::select! {
             health = caller.client().health(address) => health?,
-            error = unheard(&caller, region, address) => return Err(error),
+            error = unheard::node(&caller, region, address) => return Err(error),
         };
         let nearest = health.wall_us.clamp(before, wall_us().max(before));
         let offset = (health.wall_us > 0).then(|| (health.wall_us as f64 - nearest as f64) / 1e6);
@@ -324,20 +337,6 @@ impl Observer {
             }
         }
         probe
-    }
-}
-
-/// Returns once a node that is slow to answer is not heard by its leader either. So only a far node gets the whole deadline of a call.
-async fn unheard(caller: &Caller, region: &RegionSpec, address: &str) -> AdminError {
-    loop {
-        tokio::time::sleep(SLOW).await;
-        if let Some(leader) = caller.leader_in(region)
-            && let Ok(health) = caller.client().health(&leader).await
-            && health.members.iter().any(|member| member.address == address && member.answers == Some(false))
-        {
-            let detail = "no answer, and its leader does not hear it".to_owned();
-            return AdminError::Unreachable { address: address.to_owned(), obstacle: Obstacle::Other, detail };
-        }
     }
 }
 

@@ -7,7 +7,7 @@ use farshore_wire::admin::{ClusterStatus, Health};
 use farshore_wire::primary;
 use farshore_wire::roles::NodeRole;
 use farshore_wire::usage::OperationStats;
-use farshore_wire::view::{BucketView, LagView, NodeView, SessionView, StatusView};
+use farshore_wire::view::{BucketView, LagView, NodeView, SessionView, StatusView, VolumeView};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The answers of a region's nodes.
@@ -57,11 +57,12 @@ pub fn merge_status(
         regions().filter_map(|region| Some(vacancies(&with_all_sets(topology, region), probe_of(region)?.members.as_ref()?)));
     let vacant = Vec::from_iter(vacant.flatten());
     let notices = told.chain(ending_certificates(&nodes, now_us / 1_000_000)).chain(wrong_clocks(&nodes));
-    let notices = notices.chain(vacancy_notice(&vacant)).collect();
+    let volume = newest.and_then(|status| status.volume.clone());
+    let notices = notices.chain(vacancy_notice(&vacant)).chain(volume.iter().flat_map(redirections)).collect();
     StatusView {
         nodes,
         buckets: buckets.collect(),
-        volumes: newest.and_then(|status| status.volume.clone()).into_iter().collect(),
+        volumes: volume.into_iter().collect(),
         sessions: sessions(probes),
         staged: newest.map(|status| status.staged.clone()).unwrap_or_default(),
         journals: lag.journals.clone(),
@@ -86,6 +87,14 @@ pub(super) fn vacancies(region: &RegionSpec, members: &[Member]) -> Vec<String> 
 pub(crate) fn vacancy_notice(vacant: &[String]) -> Option<String> {
     let fix = "add each with `farshore node add NAME`, or let a host join in its place: see runbooks/majority-lost.md";
     (!vacant.is_empty()).then(|| format!("the topology declares voters that their clusters lack: {}; {fix}", vacant.join(", ")))
+}
+
+/// A notice for each region whose clients an operator has sent to another bucket, because nothing ends that by itself.
+fn redirections(volume: &VolumeView) -> impl Iterator<Item = String> {
+    volume.redirected.iter().map(|(region, first)| {
+        let end = format!("farshore config {} --bucket {region}={region}", volume.name);
+        format!("the clients of {region} write to the bucket of {first}; `{end}` ends that")
+    })
 }
 
 /// Returns the rates of clients' requests to a region's bucket. A worker reports to every cluster, so the cluster that knows of the most requests counts.
