@@ -3,28 +3,13 @@
 use crate::error::CliError;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 pub use farshore_control::internal::credentials::Source;
-use farshore_control::volumes::Storage;
-use farshore_objects::{BucketUrl, Credentials, as_url};
+pub use farshore_control::regions::region_url;
+use farshore_objects::{BucketUrl, Credentials};
 use std::path::Path;
 
 /// Reads the value of a flag that says where credentials are.
 pub fn source() -> impl TypedValueParser<Value = Source> {
     PathBufValueParser::new().map(|word| Source::parse(&word))
-}
-
-/// The URL for what was typed as a region's bucket: a URL, an address as in JuiceFS, or the path of a directory.
-///
-/// A relative path must begin with a directory that exists. Otherwise a forgotten `s3://` would put a region's blocks on this disk.
-pub fn region_url(text: &str) -> Result<String, CliError> {
-    let is_path = text.starts_with(['/', '.']) || text.split('/').next().is_some_and(|first| Path::new(first).is_dir());
-    if is_path {
-        return Ok(Storage { bucket: text.to_owned(), ..Storage::default() }.url()?.to_string());
-    }
-    if text.contains(':') {
-        return Ok(as_url(text));
-    }
-    let fix = format!("write a URL such as s3://{text}, or ./{text} for a new directory");
-    Err(CliError::usage(format!("--bucket: {text:?} is neither a URL nor a directory that exists"), fix))
 }
 
 /// Writes a file of credentials that only its owner can read. Returns `false` if it is there already. A file with others is the operator's,
@@ -115,6 +100,6 @@ mod tests {
         for text in ["src/new", "./src/new", "../cli/src/new"] {
             assert_eq!(region_url(text).unwrap(), url);
         }
-        assert!(region_url("photos").unwrap_err().mend.contains("./photos"));
+        assert!(region_url("photos").unwrap_err().fix.contains("./photos"));
     }
 }

@@ -313,6 +313,12 @@ pub fn parse_capacity(text: &str) -> Result<u64, &'static str> {
     size.ok_or("write a size such as 500MiB or 2TiB")
 }
 
+/// Reads the most inodes of a quota.
+#[doc(hidden)]
+pub fn parse_inodes(text: &str) -> Result<u64, &'static str> {
+    farshore_types::topology::units::parse_count(text).ok_or("write a number such as 50000 or 1M")
+}
+
 fn no_quota(subject: impl Display) -> Error {
     Error::refused(format!("{subject} has no quota"), "`farshore quota list` shows those that exist")
 }

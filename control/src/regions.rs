@@ -9,12 +9,15 @@ use crate::deployment::steps::Step;
 use crate::doctor::Preflight;
 use crate::observe::why_not_serving;
 use crate::plan::Preview;
+use crate::volumes::Storage;
 use crate::{Deployment, Error, silence};
 use farshore_macros::boxed;
+use farshore_objects::as_url;
 use farshore_types::topology::Topology;
 use farshore_types::{BucketUrl, ClusterId, Role};
 use farshore_wire::roles::RegionRole;
 use serde::Serialize;
+use std::path::Path;
 use toml_edit::InlineTable;
 
 /// A change of one region.
@@ -99,6 +102,16 @@ impl Deployment {
     /// Checks a change of a region, and returns its steps. Changes nothing.
     #[boxed]
     pub async fn preview_region_change(&self, request: &RegionRequest) -> Result<Preview, Error> {
+        let mut request = request.clone();
+        // The checks of a bucket write to it, which would make this directory.
+        if let RegionEdit::AddMirror { bucket, .. } | RegionEdit::AddTarget { bucket, .. } = &request.edit
+            && let Some(directory) = bucket.url.as_deref().and_then(|url| BucketUrl::parse(url).ok()?.directory())
+            && !directory.read_dir().is_ok_and(|mut entries| entries.next().is_some())
+        {
+            let state = if directory.exists() { "is empty, and becomes" } else { "does not exist, and is made as" };
+            self.context.note(&format!("note: {} {state} the bucket; only then is it checked", directory.display()));
+            request.preflight = Preflight::Skip;
+        }
         Preview::of(&request.plan(self).await?.0.difference).await
     }
 
@@ -139,6 +152,22 @@ impl Deployment {
         });
         Ok(Mirrors { mirrors: mirrors.collect(), outage: why_not_serving(&lag) })
     }
+}
+
+/// The URL for what was typed as a region's bucket: a URL, an address as in JuiceFS, or the path of a directory.
+///
+/// A relative path must begin with a directory that exists. Otherwise a forgotten `s3://` would put a region's blocks on this disk.
+#[doc(hidden)]
+pub fn region_url(text: &str) -> Result<String, Error> {
+    let is_path = text.starts_with(['/', '.']) || text.split('/').next().is_some_and(|first| Path::new(first).is_dir());
+    if is_path {
+        return Ok(Storage { bucket: text.to_owned(), ..Storage::default() }.url()?.to_string());
+    }
+    if text.contains(':') {
+        return Ok(as_url(text));
+    }
+    let fix = format!("write a URL such as s3://{text}, or ./{text} for a new directory");
+    Err(Error::invalid(format!("--bucket: {text:?} is neither a URL nor a directory that exists"), fix))
 }
 
 impl BucketOptions {

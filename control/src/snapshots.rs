@@ -196,7 +196,7 @@ impl Deployment {
         self.restore_or_preview(volume, restore, false, pin!(stop)).await
     }
 
-    /// Makes the checks of [`Deployment::restore_snapshot`], and changes nothing. The outcome has no counts.
+    /// Makes the checks of [`Deployment::restore_snapshot`], gives its notes, and changes nothing.
     #[boxed]
     pub async fn preview_snapshot_restore(
         &self,

@@ -403,3 +403,9 @@ async fn if_behind(zones: &[Deployment], region: &str, id: TokenId, has: bool) -
     }
     tokio::time::timeout(MIRROR_WAIT, join_all(waits)).await.is_err().then(|| region.to_owned())
 }
+/// Reads how long a token is valid; `None` for `never`.
+#[doc(hidden)]
+pub fn parse_lifetime(text: &str) -> Result<Option<Duration>, &'static str> {
+    let lifetime = farshore_types::topology::units::parse_duration(text).filter(|time| !time.is_zero());
+    if lifetime.is_some() || text.trim() == "never" { Ok(lifetime) } else { Err("write for example 12h, 30d, 1y or never") }
+}

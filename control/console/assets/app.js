@@ -77,7 +77,10 @@ function announce(view, summary) {
 
 function draw() {
   const overview = latest("overview", 0.9), main = document.getElementById("main");
-  if (!overview.value) return main.replaceChildren(h("p", null, overview.error ?? "Asking the console."));
+  // The figures of a volume that was destroyed do not stay.
+  if (!overview.value || overview.error?.endsWith("no such volume")) {
+    return morph(main, h("main", { id: "main" }, h("p", null, overview.error ?? "Asking the console."), location.search && h("a", { href: "/" }, "All volumes")));
+  }
   const page = Object.hasOwn(PAGES, place().page) ? place().page : location.search || location.hash ? "lag" : "volumes";
   const view = overview.value, stale = staleness(overview), facts = factsOf(view, stale);
   morph(document.getElementById("header"), header(view, page, stale));

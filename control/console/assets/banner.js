@@ -2,6 +2,7 @@
 
 import { button } from "./actions.js";
 import { bytes, h, link, moment, plural, prose } from "./dom.js";
+import { nearlyFull } from "./quotas.js";
 import { has, regionsOf, some, toneOfConcern } from "./regions.js";
 
 const STUCK = "runbooks/replication-stuck.md";
@@ -120,6 +121,8 @@ function factsOfOtherVolumes(view) {
 function allIsWell(view, regions) {
   const others = regions.filter(region => !region.isPrimary), serves = `${view.lag.primary} serves the volume.`;
   const cause = others.length ? `${serves} ${some(others)} ${others.length > 1 ? "are within their" : "is within its"} objectives.` : `${serves} It has no other region.`;
+  const short = nearlyFull(view.lag);
+  if (short) return { tone: "late", headline: `The volume serves, and ${plural(short, "quota")} ${short > 1 ? "are" : "is"} nearly full`, cause };
   return view.notices.length ? { tone: "late", headline: "The volume serves, and there is something to note", cause } : { tone: "ok", headline: "All is well", cause };
 }
 

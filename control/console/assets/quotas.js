@@ -23,9 +23,11 @@ const row = it => [
   text(subject(it)), bar(Math.min(fullness(it), 1), 1), state(it), figures(it.used_bytes, it.max_bytes, bytes), figures(it.used_inodes, it.max_inodes, count),
 ];
 
+export const nearlyFull = lag => (lag.quotas ?? []).filter(it => fullness(it) >= NEARLY_FULL).length;
+
 /** Nothing while the volume has no quota. */
 export function quotasSection(lag) {
-  const all = lag.quotas ?? [], short = all.filter(it => fullness(it) >= NEARLY_FULL).length;
+  const all = lag.quotas ?? [], short = nearlyFull(lag);
   return all.length > 0 && section("quotas", "How full are the quotas?", link({ page: "quotas" }, "All quotas"),
     short > 0 && note(`${plural(short, "quota")} at 90% or more. Remove files, or raise the limit.`), table(HEADINGS, all.map(row)));
 }

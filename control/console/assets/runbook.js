@@ -41,6 +41,6 @@ export function runbookPage() {
   const name = /^(runbooks|docs\/\w+)\/[\w-]+\.md$/.test(place().name) ? place().name : "docs/operating/MONITORING.md", { markdown, error } = load(name);
   const [, title, body] = markdown?.match(/^# (.*?)\n(.*)/s) ?? [];
   return { sections: section("runbook", title ?? name, null,
-    body ? [note(`${name}. Its examples name the volume demo and the regions of the shipped topology.`), blocks(body)]
+    body ? [note(`${name}. Replace the names in its examples, such as demo and us-east, by your own.`), blocks(body)]
       : note(error ? `It cannot be loaded: ${error}. Reload the page to try again.` : "Asking.")) };
 }

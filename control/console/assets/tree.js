@@ -23,7 +23,7 @@ export function tree(path, latest, { top = "", label = "root", title = "Files", 
     figure(it.bytes, bytes, it.at_least), bar(it.bytes, entries[0].bytes), figure(it.files, count, it.at_least),
     ...tool ? [isText && it.is_text && tool([...names, it.name])] : [],
   ];
-  return section("tree", title, isText && tool?.(names), h("nav", { "aria-label": "Directories above" }, above), value && !error && totals(value, after),
+  return section("tree", title, isText && tool?.(names), h("nav", { "aria-label": "Directories above" }, above), value && !error && totals(value, after, parts.length === 0),
     error ? note(`Unknown: ${error}`)
       : table(["Name", "Length", "Share", "Files", ...tool ? ["Action"] : []], entries.map(row), value ? "It is empty." : "Asking."),
     (value?.more || after !== "") && note("These are some of its names. ",
@@ -31,8 +31,8 @@ export function tree(path, latest, { top = "", label = "root", title = "Files", 
 }
 
 /** The sum of the rows, and what `farshore summary` shows where the cluster has that counted. */
-function totals({ entries, more, usage }, after) {
+function totals({ entries, more, usage }, after, isRoot) {
   const sum = key => entries.reduce((all, it) => all + it[key], 0), atLeast = more || after || entries.some(it => it.at_least);
   return h("p", { id: "totals" }, `The exact lengths in this tree add up to ${atLeast ? "at least " : ""}${bytes(sum("bytes"))} in ${plural(sum("files"), "file")}.`,
-    usage && ` A quota counts ${bytes(usage.bytes)} in ${plural(usage.inodes, "inode")}, because it rounds each file and directory up to 4 KiB.`);
+    usage && ` A quota counts ${bytes(usage.bytes)} in ${plural(usage.inodes, "inode")}, because it rounds each file and directory up to 4 KiB${isRoot ? ", and includes the trash" : ""}.`);
 }

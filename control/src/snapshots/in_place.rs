@@ -15,10 +15,12 @@ use super::attributes::{Described, close, describe, imitate, switch};
 use super::renames::{AT_ONCE, Mover, Protections, clear_flags, entries, protections, set_flags, with_suffix};
 use super::unfinished::Unfinished;
 use crate::anchors::Anchor;
+use crate::quotas::{Summary, summary};
 use crate::{Deployment, Error, volume_error};
 use farshore_client::internal::paths::Walk;
 use farshore_client::{FsError, Volume};
 use farshore_types::name::{is_at_or_below, quoted};
+use farshore_types::quota::Amount;
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, NodeKind, RenameMode};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -46,7 +48,8 @@ pub(super) struct Trees<'a> {
 impl Trees<'_> {
     /// Puts the copy's files at the tree's name, and the tree's files at the copy's name.
     pub async fn exchange(&self, deployment: &Deployment, anchors: &[Anchor]) -> Result<(), Unfinished> {
-        let (client, all) = (self.client, self.plan(anchors).await?);
+        let client = self.client;
+        let all = self.plan(anchors, client.lookup(self.parent, self.copy.as_bytes()).await?).await?;
         let Some(top) = all.first() else { return Ok(self.exchange_copy_with(self.name.as_bytes()).await?) };
         if !client.getattr(self.parent).await?.flags.protections().is_empty() {
             return Err(FsError::refused(ErrorKind::Protected, self.path).into());
@@ -89,34 +92,41 @@ impl Trees<'_> {
         self.client.rename(self.parent, self.copy.as_bytes(), self.parent, name, RenameMode::Exchange).await
     }
 
-    /// Finds the directories that stay in place, from the top down. Changes nothing.
-    async fn plan(&self, anchors: &[Anchor]) -> Result<Vec<Staying>, Unfinished> {
+    /// The directories that would stay in place. It needs no copy, and changes nothing.
+    pub async fn preview(&self, anchors: &[Anchor]) -> Result<BTreeSet<Ino>, Unfinished> {
+        let all = self.plan(anchors, self.client.getattr(self.source).await?).await?;
+        if !self.client.getattr(self.parent).await?.flags.protections().is_empty() {
+            return Err(FsError::refused(ErrorKind::Protected, self.path).into());
+        }
+        Ok(all.into_iter().map(|staying| staying.present.ino).collect())
+    }
+
+    /// Finds the directories that stay in place if the tree gets the entries of `copy`, from the top down. Changes nothing.
+    async fn plan(&self, anchors: &[Anchor], copy: Attr) -> Result<Vec<Staying>, Unfinished> {
         let (client, mut all, mut too_large) = (self.client, Vec::new(), Vec::new());
         let candidates = with_ancestors(client, &Vec::from_iter(anchors.iter().map(|anchor| anchor.ino))).await?;
         let mut by_directory = BTreeMap::<Ino, Vec<&Anchor>>::new();
         anchors.iter().for_each(|anchor| by_directory.entry(anchor.ino).or_default().push(anchor));
         let top = client.lookup(self.parent, self.name.as_bytes()).await?;
-        // Each has the place of its copy, and its path below the top.
-        let mut open = vec![(top, None, (self.parent, self.copy.as_bytes().to_vec()), Vec::new())];
-        while let Some((present, above, (directory, name), below)) = open.pop() {
-            let copy = match client.lookup(directory, &name).await {
-                Err(error) if above.is_some() && error.is(ErrorKind::NotFound) => continue,
-                copy => copy?,
-            };
+        // Each has its copy, its name, and its path below the top.
+        let mut open = vec![(top, None, (copy, self.copy.as_bytes().to_vec()), Vec::new())];
+        while let Some((present, above, (copy, name), below)) = open.pop() {
             let own = by_directory.get(&present.ino).map_or(&[][..], Vec::as_slice);
             let may_stay = candidates.contains(&present.ino) && copy.kind == NodeKind::Directory;
             if !may_stay || self.is_stranger(&present, own, &below).await? {
                 continue;
             }
             // A directory that is above its quota would not take back the names that have left it.
-            if let Some(limit) = own.iter().find_map(|anchor| anchor.limit)
-                && let Some(needed) = client.usage(copy.ino).await?.tree.filter(|tree| !limit.covers(*tree))
-            {
-                too_large.push((present.ino, needed));
+            if let Some(limit) = own.iter().find_map(|anchor| anchor.limit) {
+                let needed = summary(client, &copy).await.map(|Summary { bytes, inodes, .. }| Amount { bytes, inodes })?;
+                too_large.extend((!limit.covers(needed)).then_some((present.ino, needed)));
             }
             for entry in entries(client, present.ino).await?.into_iter().filter(|entry| candidates.contains(&entry.attr.ino)) {
                 let below = [&below, &b"/"[..], &entry.name].concat();
-                open.push((entry.attr, Some(all.len()), (copy.ino, entry.name), below));
+                match client.lookup(copy.ino, &entry.name).await {
+                    Err(error) if error.is(ErrorKind::NotFound) => {}
+                    copy => open.push((entry.attr, Some(all.len()), (copy?, entry.name), below)),
+                }
             }
             all.push(Staying { present, copy: describe(client, copy.ino).await?, above, name });
         }
@@ -247,13 +257,13 @@ async fn seal_former(client: &Volume, unfinished: &Aside) -> Result<(), FsError>
     unmark(client, unfinished.top).await
 }
 
-/// Says which tokens and quotas had their directories at or below `path`, and do not reach the tree `top` that is there now.
-/// `replaced` is the tree that was there before, with its present path.
+/// Says which tokens and quotas had their directories at or below `path`, and do not reach the restored tree. Those that do are
+/// at or below `restored`, or would be `staying`. `replaced` is the tree that was there before, with its present path.
 pub(super) async fn note_detached(
     deployment: &Deployment,
     client: &Volume,
     anchors: &[Anchor],
-    (path, top): (&str, Ino),
+    (path, restored, staying): (&str, Option<Ino>, &BTreeSet<Ino>),
     replaced: Option<(&str, Ino)>,
 ) -> Result<(), Error> {
     let failed = |error: FsError| volume_error(path, &error);
@@ -266,13 +276,13 @@ pub(super) async fn note_detached(
             break;
         }
     }
-    for Anchor { ino, what, first_path, .. } in anchors {
+    for Anchor { ino, what, first_path, .. } in anchors.iter().filter(|anchor| !staying.contains(&anchor.ino)) {
         let former = match first_path {
             Some(first) => Some(first.as_bytes()).filter(|first| is_at_or_below(first, path.as_bytes())),
             None => removed.get(ino).map(Vec::as_slice),
         };
         if let Some(former) = former
-            && !with_ancestors(client, &[*ino]).await.map_err(failed)?.contains(&top)
+            && with_ancestors(client, &[*ino]).await.map_err(failed)?.iter().all(|above| Some(*above) != restored)
         {
             deployment.context.note(&format!(
                 "{what} of {} stays with the directory that was removed or moved from there; make a new one for the restored tree",

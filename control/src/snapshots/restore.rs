@@ -10,12 +10,15 @@ use super::{SnapshotRestore, SnapshotRestored, catalog, in_place, names_of, now}
 use crate::anchors::Anchor;
 use crate::clones::{Cloned, explained, try_clone};
 use crate::drafts::draft_name;
+use crate::quotas::{Summary, summary};
 use crate::{Deployment, Error, volume_error};
 use farshore_client::internal::paths::Walk;
 use farshore_client::{FsError, Volume};
 use farshore_types::name::printable;
+use farshore_types::quota::UsageView;
 use farshore_types::snapshot::{SnapshotState, TreeSnapshot, timed_name};
-use farshore_types::{Cloner, ErrorKind, Ino, MAX_NAME, NodeKind, RenameMode};
+use farshore_types::{Cloner, ErrorKind, Ino, MAX_NAME, NodeKind, RenameMode, counted};
+use std::collections::BTreeSet;
 
 pub(super) async fn copy_back(
     deployment: &Deployment,
@@ -49,10 +52,14 @@ pub(super) async fn copy_back(
     };
     let replaced = aside.as_ref().map(|name| format!("{directory}/{name}"));
     let restored = SnapshotRestored { path: to.to_owned(), replaced, inodes: 0, bytes: 0 };
-    if is_preview {
-        return Ok(restored);
-    }
     let restorer = Restorer { deployment, client, snapshot, source, shown, interruption };
+    if is_preview {
+        return restorer.preview(place, is_taken).await.map(|Summary { inodes, bytes, .. }| SnapshotRestored {
+            inodes,
+            bytes,
+            ..restored
+        });
+    }
     let Cloned { inodes, bytes, .. } = match aside.as_ref().zip(restored.replaced.as_ref()) {
         Some((name, path)) => restorer.replace(place, Place { parent, name, path }).await?,
         None => restorer.add(place).await?,
@@ -107,6 +114,27 @@ struct Restorer<'a> {
 }
 
 impl Restorer<'_> {
+    /// Gives the refusals and the notes of a restore, and the size of its copy.
+    async fn preview(&self, place: Place<'_>, is_taken: bool) -> Result<Summary, Error> {
+        let Restorer { deployment, client, source, .. } = *self;
+        let (failed, Place { parent, name, path }) = (|error| volume_error(place.path, &error), place);
+        let size = summary(client, &client.getattr(source).await.map_err(failed)?).await.map_err(failed)?;
+        let UsageView { space, inodes, .. } = client.usage(parent).await.map_err(failed)?;
+        if space.is_some_and(|space| space.free() < size.bytes) || inodes.is_some_and(|inodes| inodes.free() < size.inodes) {
+            let (bytes, inodes) = (crate::text::bytes(size.bytes), counted(size.inodes, "inode"));
+            let what = format!("the copy of {} needs {bytes} and {inodes}, and a quota above {path} has less room", self.shown);
+            return Err(Error::refused(what, "see `farshore quota list`; raise that quota, or remove files"));
+        }
+        let (anchors, mut staying, mut replaced) = (deployment.anchors().await?, BTreeSet::new(), None);
+        if is_taken {
+            match (Trees { client, parent, name, path, copy: name, source }).preview(&anchors).await {
+                Ok(found) => (staying, replaced) = (found, Some((path, place.ino(client).await?))),
+                Err(refusal) => return Err(refusal.foresee(client, path).await),
+            }
+        }
+        in_place::note_detached(deployment, client, &anchors, (path, None, &staying), replaced).await.map(|()| size)
+    }
+
     async fn add(&self, place: Place<'_>) -> Result<Cloned, Error> {
         let cloned = self.copy(place).await?;
         self.note_detached(place, self.deployment.anchors(), None).await;
@@ -223,7 +251,7 @@ impl Restorer<'_> {
         let Restorer { deployment, client, .. } = *self;
         let noted = async {
             let (anchors, top) = (anchors.await?, place.ino(client).await?);
-            in_place::note_detached(deployment, client, &anchors, (place.path, top), replaced).await
+            in_place::note_detached(deployment, client, &anchors, (place.path, Some(top), &BTreeSet::new()), replaced).await
         };
         read_for_note(deployment, client, "former tokens and quotas reach the restored tree", noted).await;
     }

@@ -29,6 +29,18 @@ impl From<FsError> for Unfinished {
 }
 
 impl Unfinished {
+    /// The error of a plan, which has made no copy.
+    pub async fn foresee(self, client: &Volume, path: &str) -> Error {
+        match self {
+            Unfinished::TooLarge(all) => {
+                let (limited, raises) = too_small(client, all).await;
+                let what = format!("{path} cannot be replaced, because the restored files do not fit the quota of {limited}");
+                Error::refused(printable(&what), printable(&format!("{raises}and try again")))
+            }
+            Unfinished::Failed(error) | Unfinished::Undone(error) | Unfinished::Incomplete(error) => volume_error(path, &error),
+        }
+    }
+
     /// `paths` are those of the tree and of its copy.
     pub async fn explain(self, client: &Volume, paths @ (path, copy): (&str, &str)) -> Error {
         let cause = |error: &FsError| client.session().quota_refusal(error).unwrap_or_else(|| error.to_string());
@@ -38,19 +50,9 @@ impl Unfinished {
         };
         let (what, fix) = match self {
             Unfinished::TooLarge(all) => {
-                let (mut limited, mut raises) = (Vec::new(), String::new());
-                let more = all.len().checked_sub(NAMED_MAX).filter(|more| *more > 0);
-                for (ino, Amount { bytes, inodes }) in all.into_iter().take(NAMED_MAX) {
-                    let shown = client.path_of(ino).await.ok().flatten().unwrap_or_else(|| format!("directory {ino}"));
-                    raises += &format!("let the quota of {shown} allow {} KiB and {inodes} inodes, ", bytes.div_ceil(1024));
-                    limited.push(shown);
-                }
-                limited.extend(more.map(|more| format!("{more} more")));
+                let (limited, raises) = too_small(client, all).await;
                 (
-                    format!(
-                        "{path} is not replaced, because the restored files do not fit the quota of {}",
-                        limited.join(" and of ")
-                    ),
+                    format!("{path} is not replaced, because the restored files do not fit the quota of {limited}"),
                     format!("remove the restored copy {copy}, {raises}and repeat the command"),
                 )
             }
@@ -84,6 +86,19 @@ impl Unfinished {
         };
         Error::failed(printable(&what), printable(&fix))
     }
+}
+
+/// Names the directories whose quotas are too small, and says to what each must be raised.
+async fn too_small(client: &Volume, all: Vec<(Ino, Amount)>) -> (String, String) {
+    let (mut limited, mut raises) = (Vec::new(), String::new());
+    let more = all.len().checked_sub(NAMED_MAX).filter(|more| *more > 0);
+    for (ino, Amount { bytes, inodes }) in all.into_iter().take(NAMED_MAX) {
+        let shown = client.path_of(ino).await.ok().flatten().unwrap_or_else(|| format!("directory {ino}"));
+        raises += &format!("let the quota of {shown} allow {} KiB and {inodes} inodes, ", bytes.div_ceil(1024));
+        limited.push(shown);
+    }
+    limited.extend(more.map(|more| format!("{more} more")));
+    (limited.join(" and of "), raises)
 }
 
 fn had_no_effect(error: &FsError) -> bool {

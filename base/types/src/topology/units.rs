@@ -10,11 +10,12 @@ use std::time::Duration;
 /// Longest accepted duration: ten years. A longer one is a typing error.
 const DURATION_MAX: Duration = Duration::from_secs(3650 * 86_400);
 /// The units that take no fraction in jiff, with their hours.
-const LONG_UNITS: [(&[&str], u32); 2] = [(&["d", "day", "days"], 24), (&["w", "wk", "wks", "week", "weeks"], 7 * 24)];
+const LONG_UNITS: [(&[&str], u32); 3] =
+    [(&["d", "day", "days"], 24), (&["w", "wk", "wks", "week", "weeks"], 7 * 24), (&["y", "yr", "year", "years"], 365 * 24)];
 /// The prefixes of sizes, by rising power.
 const PREFIXES: [char; 5] = ['k', 'm', 'g', 't', 'p'];
 
-/// Reads `90s`, `1.5h`, `1h30m`, `7 days` or `1w`. A day has 24 hours. Months and years have no fixed length, and are refused.
+/// Reads `90s`, `1.5h`, `1h30m`, `7 days` or `1w`. A day has 24 hours, and a year 365 days. Months are refused, because `m` means minutes.
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     // jiff would take the time of day `14:00:00` for 14 hours, and `1,000s` for one second.
@@ -48,6 +49,12 @@ pub fn parse_size(text: &str) -> Option<ByteCount> {
         None => scale(&unit, 1024)?,
     };
     scaled(number, scale).map(ByteCount)
+}
+
+/// Reads a number of things: `5000`, `100k` or `1.5M`, whose `M` is 10^6.
+pub fn parse_count(text: &str) -> Option<u64> {
+    let (number, unit) = split(text.trim());
+    scaled(number, scale(&unit.to_ascii_lowercase(), 1000)?)
 }
 
 /// Reads bytes a second: a size with or without `/s`, or bits such as `100Mbps`, `1Gb/s` and `1Gbit/s`, whose `M` is 10^6. Refuses `mb/s`,
@@ -107,16 +114,21 @@ mod tests {
             (&["1.5h", "1h30m", "1h 30m", "1 hour, 30 minutes", "90m"], 3 * HOUR / 2),
             (&["2.5 d", "2d12h", "60h"], 60 * HOUR),
             (&["7d", "7 days", "1w", "1 week"], 168 * HOUR),
-            (&["3650d", "315360000000ms", "315360000s"], 87_600 * HOUR),
+            (&["3650d", "10y", "10 years", "315360000000ms", "315360000s"], 87_600 * HOUR),
         ];
         for (texts, millis) in taken {
             texts.iter().for_each(|text| assert_eq!(parse_duration(text), Some(Duration::from_millis(millis)), "{text}"));
         }
-        let large = ["3651d", "99999999999d", "18446744073709551615h"];
-        for wrong in ["", "10", "s", "d", "-1s", "2h ago", "1mo", "1M", "1y", "14:00:00", "1,000s", "1.2.3d"].iter().chain(&large)
-        {
+        let large = ["3651d", "11y", "99999999999d", "18446744073709551615h"];
+        for wrong in ["", "10", "s", "d", "-1s", "2h ago", "1mo", "1M", "14:00:00", "1,000s", "1.2.3d"].iter().chain(&large) {
             assert_eq!(parse_duration(wrong), None, "{wrong} was taken");
         }
+    }
+
+    #[test]
+    fn counts_are_decimal() {
+        assert_eq!(["5000", "100k", "1.5M", " 2 G"].map(parse_count), [5000, 100_000, 1_500_000, 2_000_000_000].map(Some));
+        assert_eq!(["", "M", "1.5", "-1", "1MB", "1,000"].map(parse_count), [None; 6]);
     }
 
     #[test]

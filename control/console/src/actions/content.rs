@@ -2,14 +2,13 @@
 
 use farshore_control::internal::credentials::Source;
 use farshore_control::internal::text::bytes;
-use farshore_control::quotas::{QuotaSubject, QuotaView, parse_capacity};
+use farshore_control::quotas::{QuotaSubject, QuotaView, parse_capacity, parse_inodes};
 use farshore_control::snapshots::SnapshotRestore;
-use farshore_control::token::{TokenInfo, TokenOptions};
+use farshore_control::token::{TokenInfo, TokenOptions, parse_lifetime};
 use farshore_control::trash::Trashed;
 use farshore_control::trash::{TrashFilter, TrashRestored};
 use farshore_control::{Deployment, Error};
 use farshore_types::name::{quoted, text};
-use farshore_types::topology::units::parse_duration;
 use farshore_types::{Access, counted};
 use serde::Deserialize;
 use tokio::sync::Notify;
@@ -134,9 +133,8 @@ impl NewToken {
 
     fn options(&self, volume: &str) -> Result<TokenOptions, Error> {
         let mut options = TokenOptions::new(volume, self.access, "");
-        let wrong = || Error::invalid(format!("{:?} is no duration", self.expires), "write for example 12h or 30d");
-        options.expires =
-            given(&self.expires).map(|text| parse_duration(text).filter(|it| !it.is_zero()).ok_or_else(wrong)).transpose()?;
+        let wrong = |fix| Error::invalid(format!("{:?} is no duration", self.expires), fix);
+        options.expires = given(&self.expires).map_or(Ok(None), parse_lifetime).map_err(wrong)?;
         (options.name, options.subdir) = (Some(self.name.clone()), self.subdir.clone());
         options.from = self.networks().map(str::to_owned).collect();
         let read = |(region, place): (&str, &str)| Ok((region.to_owned(), Source::parse(place.as_ref()).read()?));
@@ -200,9 +198,8 @@ impl NewLimits {
             .map(parse_capacity)
             .transpose()
             .map_err(|fix| Error::invalid(format!("{:?} is no size", self.capacity), fix))?;
-        let inodes = given(self.inodes.trim()).map(str::parse::<u64>).transpose();
-        let inodes = inodes
-            .map_err(|_| Error::invalid(format!("{:?} is no number of inodes", self.inodes), "write for example 100000"))?;
+        let inodes = given(self.inodes.trim()).map(parse_inodes).transpose();
+        let inodes = inodes.map_err(|fix| Error::invalid(format!("{:?} is no number of inodes", self.inodes), fix))?;
         let subject = self.kind.subject(&self.of)?;
         if !is_plan {
             return Ok(usage(&deployment.set_quota(None, &subject, (space, inodes)).await?));
@@ -270,7 +267,8 @@ async fn restore_snapshot(
         } else {
             ""
         };
-        return Ok(format!("{} becomes a copy of {from} in the snapshot {name}; nothing is removed{aside}", shown(&plan.path)));
+        let (to, size) = (shown(&plan.path), format!("{} in {}", bytes(plan.bytes), counted(plan.inodes, "inode")));
+        return Ok(format!("{to} becomes a copy of {from} in the snapshot {name}, with {size}; nothing is removed{aside}"));
     }
     let done = deployment.restore_snapshot_until(None, restore, cancel.notified()).await?;
     let aside = done.replaced.map(|path| format!("\nwhat was there is now {}", shown(&path))).unwrap_or_default();

@@ -11,6 +11,7 @@ pub(crate) use jobs::{Jobs, Performer};
 pub(crate) use operations::Operations;
 pub(crate) use program::Program;
 
+use farshore_control::regions::region_url;
 use farshore_types::BucketUrl;
 use serde::Deserialize;
 use std::path::Path;
@@ -129,7 +130,8 @@ pub struct NewTarget {
 impl NewTarget {
     /// An action's words go to the log, so values that could be credentials are refused, and not quoted (law 31).
     fn check(&self) -> Result<(), String> {
-        BucketUrl::parse(&self.bucket).map_err(|error| format!("the bucket's URL is wrong: {}; {}", error.rule, error.fix))?;
+        let url = region_url(&self.bucket).map_err(|_| "write the bucket's URL, or the path of a directory")?;
+        BucketUrl::parse(&url).map_err(|error| format!("the bucket's URL is wrong: {}; {}", error.rule, error.fix))?;
         let is_location = match self.credentials.split_once('=') {
             Some(("file", path)) => Path::new(path).is_absolute() && Path::new(path).is_file(),
             Some(("chain", cloud)) => ["aws", "google", "azure"].contains(&cloud),

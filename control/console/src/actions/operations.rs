@@ -8,7 +8,7 @@ use farshore_control::handover::{
 };
 use farshore_control::internal::exit::{EXIT_DONE, exit_code};
 use farshore_control::progress::Event;
-use farshore_control::regions::{BucketOptions, RegionEdit, RegionRequest};
+use farshore_control::regions::{BucketOptions, RegionEdit, RegionRequest, region_url};
 use farshore_control::replication::{Steering, Terms};
 use farshore_control::volumes::{DestroyOptions, NewVolume};
 use farshore_control::{Context, Error, Location};
@@ -70,6 +70,9 @@ impl Request<'_> {
         match action {
             Action::Pause { region, length, reason } => self.steer(&region, Steering::Pause(terms(&length, reason)?)).await,
             Action::Resume { region } => self.steer(&region, Steering::Resume).await,
+            Action::Limit { bandwidth, .. } if bandwidth.trim().parse::<u64>().is_ok() => {
+                Err(Error::invalid("the bandwidth has no unit", format!("write {0}MiB/s or {0}Mbit/s", bandwidth.trim())))
+            }
             Action::Limit { region, bandwidth, length, reason } => {
                 self.steer(&region, Steering::limit(&self.location.context, &bandwidth, terms(&length, reason)?)?).await
             }
@@ -127,7 +130,7 @@ impl Request<'_> {
                 Ok(outcome.text)
             }
             Action::AddTarget(target) => {
-                let edit = RegionEdit::AddTarget { bucket: target.bucket_options(), workers_from: vec![] };
+                let edit = RegionEdit::AddTarget { bucket: target.bucket_options()?, workers_from: vec![] };
                 self.change_region(target.region, edit, target.dry_run).await
             }
             Action::RemoveTarget { region, dry_run } => {
@@ -224,13 +227,13 @@ fn parse_at(word: &str) -> Result<At, Error> {
 }
 
 impl NewTarget {
-    fn bucket_options(&self) -> BucketOptions {
+    fn bucket_options(&self) -> Result<BucketOptions, Error> {
         let given = |value: &str| (!value.is_empty()).then(|| value.to_owned());
-        BucketOptions {
-            url: Some(self.bucket.clone()),
+        Ok(BucketOptions {
+            url: Some(region_url(&self.bucket)?),
             credentials: self.credentials.split_once('=').map(|(kind, location)| (kind.to_owned(), location.to_owned())),
             listen: given(&self.listen),
             rpo_data: given(&self.rpo_data),
-        }
+        })
     }
 }

@@ -201,3 +201,33 @@ fn quotas_are_set_and_snapshots_and_the_trash_bring_files_back() {
         assert_readable(&mut page, &format!("all-{name}"));
     }
 }
+
+#[test]
+fn the_plan_of_a_restore_names_what_it_detaches_and_where_it_lacks_room() {
+    let (mut page, world) = (browser(), audited());
+    let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
+    let run = |line: &str| world.operate(PRIMARY, line).done().text();
+    fs::create_dir_all(mount.join("team/kept")).and_then(|()| fs::write(mount.join("team/kept/file"), [7; 40 << 10])).unwrap();
+    run("snapshot create demo before");
+    fs::remove_file(mount.join("team/kept/file")).and_then(|()| fs::create_dir(mount.join("team/new"))).unwrap();
+    run("token create demo --read-write --subdir /team/new --expires never --out new.token");
+    log_in(&mut page, &world, &["--operator"]);
+    go(&mut page, "page=snapshots");
+    page.activate("before");
+    page.activate("Restore /team");
+    page.evaluate("document.querySelector('dialog [name=replace]').click()");
+    for (quota, words) in [
+        ("demo:/ --inodes 5", &["a quota above /team has less room", "failed"][..]),
+        ("demo:/ --inodes 1M", &["of /team/new stays with", "44.0 KiB in 2 inodes", "nothing has changed"]),
+        ("demo:/team/kept --capacity 8KiB", &["do not fit the quota of /team/kept", "failed"]),
+        ("demo:/team/kept --capacity 1MiB", &["nothing has changed"]),
+    ] {
+        run(&format!("quota set {quota}"));
+        page.activate("Show the plan");
+        page.shows("dialog", words);
+    }
+    assert!(!page.text("dialog").contains("/team/kept stays"), "that quota reaches the restored files");
+    assert_eq!(run("ls demo:/").matches("team").count(), 1, "a plan makes no copy");
+    confirm(&mut page);
+    page.shows("dialog", &["of /team/new stays with"]);
+}

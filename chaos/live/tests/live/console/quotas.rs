@@ -37,6 +37,7 @@ fn the_page_shows_a_tree_s_totals_and_warns_of_a_quota_that_is_nearly_full() {
 
     fs::write(team.join("two"), vec![7; 56 << 10]).unwrap();
     page.shows("#quotas", &["1 quota at 90% or more", "93%, nearly full"]);
+    page.shows("#banner.is-late", &["1 quota is nearly full"]);
     assert_eq!(page.evaluate(BAR), 0.9375);
     assert_eq!(page.evaluate(IMAGES), 0);
     assert_accessible(&mut page, "quotas");

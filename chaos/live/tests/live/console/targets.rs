@@ -13,7 +13,7 @@ fn a_target_is_added_and_removed_on_the_page_after_its_plan() {
     world.operate(PRIMARY, "mirror remove --region eu-west").done();
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     tree::write(&mount.join("tree"), 5, 200_000, 1);
-    let (file, bucket) = (world.scratch("").join("topology.toml"), world.scratch("far"));
+    let (file, bucket) = (world.scratch("").join("topology.toml"), world.scratch("").join("far"));
     let declared = || fs::read_to_string(&file).unwrap();
     let before = declared();
     log_in(&mut page, &world, &["--operator"]);
@@ -25,12 +25,12 @@ fn a_target_is_added_and_removed_on_the_page_after_its_plan() {
     page.fill("bucket", "s3://key:canary@bucket");
     page.activate("Show the plan");
     page.shows("#outcome", &["it carries credentials"]);
-    page.fill("bucket", &format!("file://{}", bucket.display()));
+    page.fill("bucket", bucket.to_str().unwrap());
     let is_disabled = "document.getElementById('confirm').disabled";
     assert_eq!(page.evaluate(is_disabled), true, "there is no plan yet");
     page.activate("Show the plan");
-    page.shows("dialog", &["1. add region far", "KiB in about", "nothing has changed"]);
-    assert_eq!((declared(), blocks::blocks(&bucket).len()), (before, 0));
+    page.shows("dialog", &["does not exist, and is made", "1. add region far", "KiB in about", "nothing has changed"]);
+    assert_eq!((declared(), bucket.exists()), (before, false));
     assert_accessible(&mut page, "plan");
     page.activate("Add a target region");
     page.shows("#outcome", &["Done."]);
@@ -46,6 +46,13 @@ fn a_target_is_added_and_removed_on_the_page_after_its_plan() {
     go(&mut page, "page=volume");
     page.shows("#clients p", &["1 client:"]);
     page.activate("Lag");
+
+    page.activate("Limit");
+    page.fill("bandwidth", "100");
+    page.fill("reason", "a slip");
+    page.press("Enter");
+    page.shows("dialog", &["write 100MiB/s or 100Mbit/s", "failed"]);
+    page.press("Escape");
 
     page.activate("Remove");
     page.shows("dialog", &["1. remove region far", "nothing has changed"]);

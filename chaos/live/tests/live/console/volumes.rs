@@ -50,6 +50,12 @@ fn a_volume_that_is_late_comes_first_and_the_banner_of_a_well_one_names_it() {
     browser.press("Enter");
     browser.shows("#outcome", &["Done."]);
     assert!(!world.operate(PRIMARY, "volume list").done().text().contains("more"));
+
+    browser.evaluate("location = '/?volume=third'");
+    browser.shows("#switch summary", &["third"]);
+    world.operate(PRIMARY, "destroy third --confirm third").done();
+    browser.shows("main", &["no such volume"]);
+    browser.shows("main a[href='/']", &["All volumes"]);
 }
 
 #[test]
