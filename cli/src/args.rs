@@ -201,6 +201,9 @@ pub enum Command {
     Console(commands::console::Args),
     /// Print the script by which a shell completes commands
     Completions { shell: clap_complete::Shell },
+    /// Print the release and its commit, as --version does
+    #[command(hide = true)]
+    Version,
     /// Write the pages for `man` into a directory
     #[command(hide = true)]
     Manual { directory: std::path::PathBuf },

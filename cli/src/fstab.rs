@@ -156,6 +156,10 @@ pub fn field(given: &[String], generic: &[String]) -> Result<String, CliError> {
         }
         words.push(word);
     }
+    // A mount with write-back first commits what the last boot has left, however long that takes.
+    if words.contains(&"writeback") && !words.iter().any(|word| word.starts_with("x-systemd.mount-timeout=")) {
+        words.push("x-systemd.mount-timeout=infinity");
+    }
     Ok(words.join(","))
 }
 
@@ -206,6 +210,13 @@ mod tests {
         assert_eq!((is_fake, sloppy.is_fake, &sloppy.arguments[4..]), (false, true, &["-o=no-bgjob".to_owned()][..]));
         assert_eq!(of("v /srv -o nosuid,flip").unwrap().arguments[4..], ["-o=dev", "-o=suid", "-o=nosuid", "-o=flip"]);
         assert!(of("v").is_err() && of("v /mnt -o").is_err() && of("v /mnt -x").is_err());
+    }
+
+    #[test]
+    fn a_line_with_write_back_has_no_timeout_unless_one_is_given() {
+        let of = |generic: &[String]| field(&["writeback".to_owned()], generic).unwrap();
+        assert_eq!(of(&[]), "_netdev,writeback,x-systemd.mount-timeout=infinity");
+        assert_eq!(of(&["x-systemd.mount-timeout=1h".to_owned()]), "_netdev,writeback,x-systemd.mount-timeout=1h");
     }
 
     #[test]

@@ -11,10 +11,14 @@ const WAIT_SECONDS_MAX: u64 = 36_500 * 86_400;
 /// Most digits of a second's fraction that jiff reads.
 const FRACTION_DIGITS_MAX: usize = 9;
 
-/// Reads a time with its zone, `now`, or a duration, which means so long ago.
+/// Reads a time with its zone, `now`, `yesterday`, or a duration, which means so long ago.
 pub fn parse(text: &str) -> Result<u64, &'static str> {
     let text = text.trim();
-    let ago = if text == "now" { Some(Duration::ZERO) } else { units::parse_duration(text.strip_suffix(" ago").unwrap_or(text)) };
+    let ago = units::parse_duration(match text {
+        "now" => "0s",
+        "yesterday" => "1d",
+        _ => text.strip_suffix(" ago").unwrap_or(text),
+    });
     if let Some(ago) = ago {
         return Ok(wall_us().saturating_sub(ago.as_micros().try_into().unwrap_or(u64::MAX)));
     }
@@ -92,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_duration_counts_back() {
-        for (text, hours) in [("2h", 2), ("2h ago", 2), ("1 day ago", 24), ("now", 0)] {
+        for (text, hours) in [("2h", 2), ("2h ago", 2), ("1 day ago", 24), ("yesterday", 24), ("now", 0)] {
             let (before, at) = (wall_us(), parse(text).unwrap());
             assert!((before..=wall_us()).contains(&(at + hours * 3_600_000_000)), "{text}");
         }

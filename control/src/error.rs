@@ -4,6 +4,7 @@ use farshore_client::AccessError;
 use farshore_types::name::quoted;
 use farshore_types::topology::TopologyError;
 use farshore_wire::admin_client::AdminError;
+use farshore_wire::tls::CLOCK_IS_BEHIND;
 use std::fmt;
 use std::os::unix::ffi::OsStrExt;
 
@@ -105,7 +106,7 @@ impl From<AccessError> for Error {
                 what,
                 "--token and $FARSHORE_TOKEN take the path of the file that `farshore token create` writes, not the token in it",
             ),
-            AccessError::TokenFile { path: Some(path), .. } if path.ends_with(OPERATOR) => {
+            AccessError::TokenFile { path: Some(path), why } if path.ends_with(OPERATOR) && !why.contains(CLOCK_IS_BEHIND) => {
                 Error::failed(what, "`farshore certificate client NAME --operator --out DIR` makes a new one")
             }
             _ => Error::failed(what, fix),

@@ -20,6 +20,9 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 /// A time at which every certificate has expired, in seconds since 1970: the year 10000.
 const END_OF_TIME: u64 = 253_402_300_800;
 
+/// How the error begins for a certificate that is not valid yet. A new certificate would not help.
+pub const CLOCK_IS_BEHIND: &str = "this machine's clock seems to be behind";
+
 /// The kind of holder that a certificate names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
@@ -95,7 +98,14 @@ impl Loaded {
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
         let verifier = verifier.build().map_err(|error| error.to_string())?;
         let verify = |at: UnixTime| verifier.verify_client_cert(&chain[0], &chain[1..], at);
-        verify(UnixTime::now()).map_err(|error| format!("the CA does not vouch for the certificate now: {error}"))?;
+        verify(UnixTime::now()).map_err(|error| match error {
+            rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext { time, not_before }) => {
+                let [now, from] =
+                    [time, not_before].map(|time| farshore_types::rfc3339(time.as_secs().saturating_mul(1_000_000)));
+                format!("{CLOCK_IS_BEHIND}: it says {now}, and the certificate is valid only from {from}")
+            }
+            error => format!("the CA does not vouch for the certificate now: {error}"),
+        })?;
         // The verifier reports the expiry time when it refuses an expired certificate, which saves a second parser of X.509.
         let mut expires = END_OF_TIME;
         while let Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) =

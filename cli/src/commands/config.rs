@@ -2,7 +2,8 @@
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
-use crate::output::{Table, bytes, print, print_json};
+use crate::output::{Table, bytes, note, print, print_json};
+use farshore_control::Deployment;
 use farshore_types::{RegionState, VolumeRecord};
 use serde::Serialize;
 
@@ -13,6 +14,9 @@ pub struct Args {
     /// Let the clients of a region write to the bucket of another one first: its name or its URL. REGION=REGION ends that
     #[arg(long, value_name = "REGION=BUCKET")]
     pub bucket: Option<String>,
+    /// Do that for every volume that uses both regions
+    #[arg(long, requires = "bucket", conflicts_with_all = ["volume", "trash_days", "packing"])]
+    pub all: bool,
     /// Keep removed files for so many days, also those that are in the trash already; 0 turns the trash off
     #[arg(long, value_name = "DAYS")]
     pub trash_days: Option<u32>,
@@ -40,7 +44,36 @@ struct Settings {
 }
 
 pub async fn run(args: Args) -> Done {
-    let deployment = args.world.location().running()?.for_volume(args.volume.as_deref())?;
+    let deployment = args.world.location().running()?;
+    let Some((region, bucket)) = args.bucket.as_deref().filter(|_| args.all).map(split).transpose()? else {
+        let settings = change(&deployment.for_volume(args.volume.as_deref())?, &args).await?;
+        if args.json {
+            print_json(&settings);
+        } else {
+            print(&text(&settings.volume, settings.packing));
+        }
+        return Ok(EXIT_DONE);
+    };
+    let (mut all, is_region) = (vec![], deployment.topology.region(bucket).is_some());
+    for part in deployment.created_volumes(Some(&deployment.region(region)?.name))? {
+        if is_region && part.topology.region(bucket).is_none() {
+            note(&format!("note: {} does not use {bucket}, and stays as it is", part.volume(None)?.name));
+            continue;
+        }
+        let settings = change(&part, &args).await?;
+        if !args.json {
+            print(&text(&settings.volume, settings.packing));
+        }
+        all.push(settings);
+    }
+    if args.json {
+        print_json(&all);
+    }
+    Ok(EXIT_DONE)
+}
+
+/// `deployment` has only one volume.
+async fn change(deployment: &Deployment, args: &Args) -> Result<Settings, CliError> {
     if let Some(packing) = args.packing
         && let Some(change) = deployment.plan_packing(None, packing).await?
     {
@@ -53,13 +86,7 @@ pub async fn run(args: Args) -> Done {
         Some((region, bucket)) => deployment.set_write_bucket(region, bucket).await?,
         None => deployment.volume_record().await?,
     };
-    let packing = deployment.packing(None).await?;
-    if args.json {
-        print_json(&Settings { volume, packing });
-    } else {
-        print(&text(&volume, packing));
-    }
-    Ok(EXIT_DONE)
+    Ok(Settings { volume, packing: deployment.packing(None).await? })
 }
 
 fn is_on(state: &str) -> Result<bool, &'static str> {

@@ -246,10 +246,10 @@ impl<'a> Founding<'a> {
         Err(CliError::usage("--bucket: there is a deployment with other buckets here", mend))
     }
 
-    /// With `--listen`: makes the token of the volume, and says how another machine mounts it.
+    /// On a host of `--listen` or of an invitation: makes the token of the volume, and says how another machine mounts it.
     pub async fn finish(&self, location: &Location) -> Result<(), CliError> {
         let deployment = location.declared()?;
-        let Some(own) = Host::load(&deployment.dir)?.filter(|_| self.args.listen.is_some()) else { return Ok(()) };
+        let Some(own) = Host::load(&deployment.dir)? else { return Ok(()) };
         let (volume, token, member) = (self.volume, deployment.first_token(self.volume).await?, deployment.node(&own.node)?);
         let (spec, address) = (deployment.volume(Some(volume))?, member.node.address());
         let user = std::env::var("USER")

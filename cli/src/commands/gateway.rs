@@ -6,7 +6,11 @@ use farshore_client::Volume;
 use farshore_gateway::{Domain, GatewayOptions, Origin};
 use std::time::Duration;
 
-const S3: Protocol = Protocol { verb: "gateway", variables: ["FARSHORE_GATEWAY_ACCESS_KEY", "FARSHORE_GATEWAY_SECRET_KEY"] };
+const S3: Protocol = Protocol {
+    verb: "gateway",
+    variables: ["FARSHORE_GATEWAY_ACCESS_KEY", "FARSHORE_GATEWAY_SECRET_KEY"],
+    variables_of_juicefs: ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"],
+};
 
 pub const HELP: &str = "\
 An object is a file, and any number of gateways can serve one volume, also in a mirror's region. There is no default key: \

@@ -132,6 +132,9 @@ pub struct FailbackArgs {
     /// The region that has come back
     #[arg(long, value_name = "REGION")]
     to: String,
+    /// Bring back every volume whose primary a failover has taken from that region
+    #[arg(long)]
+    all: bool,
     /// Only say what would happen; write no file
     #[arg(long)]
     dry_run: bool,
@@ -269,10 +272,18 @@ async fn failover(args: FailoverArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-async fn failback(FailbackArgs { to, dry_run, stay_mirror, outputs, timeout, common }: FailbackArgs) -> Result<(), CliError> {
+async fn failback(
+    FailbackArgs { to, all, dry_run, stay_mirror, outputs, timeout, common }: FailbackArgs,
+) -> Result<(), CliError> {
     let options = FailbackOptions { volume: common.volume, to, dry_run, stay_mirror, outputs: outputs.into(), timeout };
-    print_outcome(&common.deployment.location_for(common.json).running()?.failback(&options).await?, common.json);
-    Ok(())
+    let deployment = common.deployment.location_for(common.json).running()?;
+    if !all {
+        print_outcome(&deployment.failback(&options).await?, common.json);
+        return Ok(());
+    }
+    let outcome = deployment.failback_all(&options).await?;
+    print_outcome(&outcome, common.json);
+    if outcome.failed.is_empty() { Ok(()) } else { Err(CliError::failed("not every volume has come back", "repeat the command")) }
 }
 
 async fn fence(FenceArgs { region, dry_run, common }: FenceArgs) -> Result<(), CliError> {

@@ -6,7 +6,8 @@ use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{Table, bytes, print, print_json};
 use crate::place::Place;
 use farshore_control::Deployment;
-use farshore_control::quotas::{ExactSubject, NEARLY_FULL, QuotaList, QuotaView, parse_capacity};
+use farshore_control::quotas::{ExactSubject, NEARLY_FULL, QuotaList, QuotaView, parse_capacity, parse_inodes};
+use nix::unistd::{Group, User};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
@@ -21,8 +22,8 @@ pub enum Action {
         /// The most space, such as 500MiB; a bare number counts GiB, and 0 means no limit
         #[arg(long, value_name = "SIZE", value_parser = parse_capacity)]
         capacity: Option<u64>,
-        /// The most inodes; 0 means no limit
-        #[arg(long, value_name = "COUNT")]
+        /// The most inodes, such as 50000 or 1M; 0 means no limit
+        #[arg(long, value_name = "COUNT", value_parser = parse_inodes)]
         inodes: Option<u64>,
         #[command(flatten)]
         common: PlaceArgs,
@@ -62,12 +63,22 @@ pub struct Subject {
     /// A directory, from the volume's root; / is the whole volume. It can also stand in place of VOLUME, as VOLUME:/PATH or as a path in a mount
     #[arg(long)]
     path: Option<OsString>,
-    /// The files of this user
-    #[arg(long)]
+    /// The files of this user: its number, or its name on this machine
+    #[arg(long, value_parser = user)]
     uid: Option<u32>,
-    /// The files of this group
-    #[arg(long)]
+    /// The files of this group: its number, or its name on this machine
+    #[arg(long, value_parser = group)]
     gid: Option<u32>,
+}
+
+fn user(text: &str) -> Result<u32, &'static str> {
+    let named = || Some(User::from_name(text).ok()??.uid.as_raw());
+    text.parse().ok().or_else(named).ok_or("this machine knows no such user; write its number")
+}
+
+fn group(text: &str) -> Result<u32, &'static str> {
+    let named = || Some(Group::from_name(text).ok()??.gid.as_raw());
+    text.parse().ok().or_else(named).ok_or("this machine knows no such group; write its number")
 }
 
 /// As [`VolumeArgs`], with a path of any bytes in the volume's place.
@@ -176,6 +187,12 @@ fn text(list: &QuotaList) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_user_and_a_group_are_numbers_or_names() {
+        assert_eq!([user("root"), user("1234"), group("root"), group("7")], [Ok(0), Ok(1234), Ok(0), Ok(7)]);
+        assert!(user("no such user").is_err() && group("-1").is_err());
+    }
 
     #[test]
     fn a_bare_capacity_counts_gibibytes() {

@@ -72,6 +72,8 @@ pub struct Protocol {
     pub verb: &'static str,
     /// The variables with a name and a secret that have the rights of the server itself.
     pub variables: [&'static str; 2],
+    /// What JuiceFS calls them. Another server of this machine may use these, so they count only if nobody could log in otherwise.
+    pub variables_of_juicefs: [&'static str; 2],
 }
 
 impl ServerArgs {
@@ -119,10 +121,13 @@ impl ServerArgs {
     /// Starts everything, and lets `serve` answer requests until a signal comes. `check` may refuse the volume.
     pub async fn run<F: Future<Output = ()>>(
         self,
-        Protocol { verb, variables }: Protocol,
+        Protocol { verb, variables, variables_of_juicefs }: Protocol,
         check: impl FnOnce(&Volume) -> Result<(), CliError>,
         serve: impl FnOnce(Listener, Arc<Accounts>, BoxFuture<'static, ()>) -> F,
     ) -> Done {
+        let is_set = |variables: [&str; 2]| variables.iter().any(|variable| std::env::var_os(variable).is_some());
+        let is_as_juicefs = self.tokens.is_none() && !is_set(variables) && is_set(variables_of_juicefs);
+        let variables = if is_as_juicefs { variables_of_juicefs } else { variables };
         let (own, args, mut ended) = (self.own_keys(variables)?, Arc::new(self), shutdown::requested().boxed());
         args.tokens.iter().try_for_each(|dir| std::fs::read_dir(dir).map(drop).map_err(|error| io_error("read", dir, &error)))?;
         let listener = args.listen().await?;

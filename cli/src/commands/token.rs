@@ -3,11 +3,10 @@
 use crate::bucket_args::Source;
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
-use crate::moment::positive_duration;
 use crate::output::{Table, note, print, print_json, seconds};
 use crate::place::Place;
 use farshore_control::Deployment;
-use farshore_control::token::{CertificateFiles, TokenOptions};
+use farshore_control::token::{CertificateFiles, TokenOptions, parse_lifetime};
 use farshore_objects::Credentials;
 use farshore_types::Access;
 use farshore_wire::token::GatewayUser;
@@ -73,9 +72,10 @@ pub struct CreateArgs {
     /// A network from which it may be used, such as 10.1.0.0/16; may be repeated [default: any]
     #[arg(long, value_name = "CIDR")]
     from: Vec<String>,
-    /// How long it is valid, such as 30d [default: until it is revoked]
-    #[arg(long, value_name = "DURATION", value_parser = positive_duration)]
-    expires: Option<Duration>,
+    /// How long it is valid, such as 30d; with `never`, until it is revoked
+    // The full path keeps clap from taking the value for an optional one.
+    #[arg(long, value_name = "DURATION", default_value = "never", value_parser = parse_lifetime)]
+    expires: std::option::Option<Duration>,
     /// Its clients neither copy blocks between regions nor merge small writes; only read-write tokens do either, and
     /// only those of the whole volume copy
     #[arg(long)]

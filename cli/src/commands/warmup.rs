@@ -88,14 +88,11 @@ impl Args {
     }
 }
 
-/// The path in a line of a list. A name may look like a comment or a quotation, so a line stands as it is where it may be meant so.
+/// The path in a line of a list. A name may look like a comment or a quotation, so a line stands as it is if this machine has such a file.
 fn listed(line: &[u8]) -> Option<OsString> {
     let (whole, said) = (OsStr::from_bytes(line), text::entry(line));
-    let is_literal = || match line.first() {
-        Some(b'#' | b'"' | b'\'') | None => Path::new(whole).symlink_metadata().is_ok(),
-        Some(_) => files::is_remote(whole) || Path::new(whole).symlink_metadata().is_ok(),
-    };
-    (if said != Some(line) && is_literal() { Some(whole) } else { said.map(OsStr::from_bytes) }).map(with_home)
+    let is_literal = said != Some(line) && Path::new(whole).symlink_metadata().is_ok();
+    (if is_literal { Some(whole) } else { said.map(OsStr::from_bytes) }).map(with_home)
 }
 
 /// No shell has read a list, so `~/` is expanded here, by the rule for the files that a topology names.
@@ -310,6 +307,14 @@ mod tests {
         assert!(said(CacheAction::Fill, &small).ends_with("; the cache holds 2.0 MiB, so not all of it stays"));
         let nothing = CacheFigures { failed: 2, ..CacheFigures::default() };
         assert_eq!(said(CacheAction::Check, &nothing), "0 files, 0 B: 0 B are in the cache (100%); 2 left out, see above");
+    }
+
+    #[test]
+    fn a_listed_path_of_a_volume_loses_its_blanks_and_its_comment() {
+        for line in ["demo:/a b ", "demo:/a b\r", "demo:/a b  # first", " 'demo:/a b'"] {
+            assert_eq!(listed(line.as_bytes()), Some("demo:/a b".into()), "{line:?}");
+        }
+        assert_eq!(listed(b"'demo:/a #b '"), Some("demo:/a #b ".into()));
     }
 
     #[test]

@@ -3,7 +3,8 @@
 use super::server::{Protocol, ServerArgs};
 use crate::error::Done;
 
-const WEBDAV: Protocol = Protocol { verb: "webdav", variables: ["WEBDAV_USER", "WEBDAV_PASSWORD"] };
+const LOGIN: [&str; 2] = ["WEBDAV_USER", "WEBDAV_PASSWORD"];
+const WEBDAV: Protocol = Protocol { verb: "webdav", variables: LOGIN, variables_of_juicefs: LOGIN };
 
 pub const HELP: &str = "\
 Locks and properties are kept in the volume, so any number of servers agree, also in a mirror's region. There is no default login: \

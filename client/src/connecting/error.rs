@@ -105,6 +105,7 @@ impl AccessError {
             AccessError::SecretInUrl | AccessError::TokenFile { path: None, .. } => {
                 "give the token as the path of the file that `farshore token create` writes".to_owned()
             }
+            AccessError::TokenFile { why, .. } if why.contains(farshore_wire::tls::CLOCK_IS_BEHIND) => "set the clock".to_owned(),
             AccessError::TokenFile { .. } | AccessError::NoToken { .. } => "`farshore token create` makes a new one".to_owned(),
             AccessError::NoNodes { volume, .. } => format!("write {SCHEME}HOST:PORT/{volume}"),
             AccessError::Credentials { .. } => {

@@ -60,7 +60,7 @@ impl Driver {
     pub(super) async fn denied(&mut self, why: &str) {
         self.tell_streams(Streams::denied);
         if !std::mem::replace(&mut self.is_denied, true) {
-            tracing::error!(volume = self.config.volume, "access is denied: {why}");
+            tracing::warn!(volume = self.config.volume, "access is denied: {why}");
             self.lose_session(why);
             self.announce_denial();
         }

@@ -37,9 +37,10 @@ impl Invitation {
         format!("{MAGIC}:{}", BASE64_URL_SAFE_NO_PAD.encode(json))
     }
 
-    /// Takes the line also if a terminal or a mail program has wrapped it.
+    /// Takes the line also if a terminal or a mail program has wrapped it, or if it stands in a fence of Markdown.
     pub fn parse(text: &[u8]) -> Result<Invitation, Error> {
-        let packed: Vec<u8> = text.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
+        let unfenced = text.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().starts_with(b"```")).flatten();
+        let packed: Vec<u8> = unfenced.copied().filter(|byte| !byte.is_ascii_whitespace() && *byte != b'`').collect();
         let encoded = packed.strip_prefix(format!("{MAGIC}:").as_bytes());
         let decoded = match encoded.map(|encoded| BASE64_URL_SAFE_NO_PAD.decode(encoded)) {
             None if packed.is_empty() => Err("it is empty"),

@@ -40,17 +40,22 @@ pub struct Joined {
     pub region: String,
     /// The nodes that vote in the region. Any other is a hot standby node.
     pub voters: Vec<String>,
+    /// The voters that their leader does not hear.
+    pub silent: Vec<String>,
 }
 
 impl fmt::Display for Joined {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Joined { deployment, node, region, voters } = self;
+        let Joined { deployment, node, region, voters, silent } = self;
         writeln!(f, "{node} has joined {deployment} in {region}, whose voters are {}", voters.join(", "))?;
         if !voters.contains(node) {
             writeln!(
                 f,
                 "it is a hot standby node: an even number of voters would survive no more failures, so it votes when another joins"
             )?;
+        }
+        for voter in silent {
+            writeln!(f, "{voter} does not answer; if its host is lost for good, run `farshore node remove {voter}`")?;
         }
         Ok(())
     }
@@ -107,7 +112,16 @@ impl Invitation {
             bootstrap::ready(&part, part.region(&self.region)?).await.map_err(|error| Error { fix, ..error })?;
         }
         let voters = self.fill_vacancy(&location).await?;
-        Ok(Joined { deployment: self.deployment.clone(), node: self.node.clone(), region: self.region.clone(), voters })
+        let silent = self.silent_among(&voters, &deployment).await.unwrap_or_default();
+        Ok(Joined { deployment: self.deployment.clone(), node: self.node.clone(), region: self.region.clone(), voters, silent })
+    }
+
+    /// `None` if the region's leader does not say.
+    async fn silent_among(&self, voters: &[String], deployment: &Deployment) -> Option<Vec<String>> {
+        let part = deployment.created_volumes(Some(&self.region)).ok()?.into_iter().next()?;
+        let health = part.caller(DEADLINE).ok()?.leader_health(part.region(&self.region).ok()?).await.ok()?;
+        let silent = health.members.into_iter().filter(|member| member.answers == Some(false)).map(|member| member.name);
+        Some(silent.filter(|name| voters.contains(name)).collect())
     }
 
     /// Gives a new standby node the place of a declared voter that the cluster lacks. Returns the nodes that vote then.

@@ -1,6 +1,7 @@
-//! Fails over every volume whose primary is in a lost region. Each volume decides by itself, so one that is refused stops no other.
+//! Fails over every volume whose primary is in a lost region, and brings those back. Each volume decides by itself, so one that is refused stops no other.
 
-use super::clusters::Clusters;
+use super::clusters::{Clusters, USUAL};
+use super::failback::{Failback, FailbackOptions};
 use super::failover::{Failover, FailoverOptions};
 use super::preview::FailoverPreview;
 use crate::text::Table;
@@ -13,6 +14,8 @@ use std::fmt;
 
 /// Volumes that fail over at the same time.
 const AT_ONCE: usize = 32;
+const TAKES_NO_VOLUME: &str = "--all takes no volume, --manifest or --export";
+const EXPORT_AFTERWARDS: &str = "leave them out; `farshore manifest export VOLUME` writes the files afterwards";
 
 /// The outcome of [`Deployment::failover_all`].
 #[derive(Debug, Serialize)]
@@ -28,7 +31,19 @@ pub struct Failovers {
     pub failed: Vec<FailedVolume>,
 }
 
-/// A volume whose failover was refused, or is not known to be complete.
+/// The outcome of [`Deployment::failback_all`].
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Failbacks {
+    pub to: String,
+    /// The volumes that have come back, or what a dry run has found.
+    pub volumes: Vec<Failback>,
+    /// The volumes whose primary no failover has taken from the region.
+    pub untouched: Vec<String>,
+    pub failed: Vec<FailedVolume>,
+}
+
+/// A volume whose failover or failback was refused, or is not known to be complete.
 #[derive(Debug, Serialize)]
 #[non_exhaustive]
 pub struct FailedVolume {
@@ -50,8 +65,7 @@ impl Deployment {
             return Err(Error::invalid("--all needs the lost region", "name it with --confirm-dead REGION"));
         }
         if options.volume.is_some() || options.outputs.manifest.is_some() || options.outputs.export.is_some() {
-            let fix = "leave them out; `farshore manifest export VOLUME` writes the files afterwards";
-            return Err(Error::invalid("--all takes no volume, --manifest or --export", fix));
+            return Err(Error::invalid(TAKES_NO_VOLUME, EXPORT_AFTERWARDS));
         }
         options.confirm_dead.iter().chain([&options.to]).try_for_each(|region| self.region(region).map(drop))?;
         let mut all = Failovers { to: options.to.clone(), moved: vec![], previews: vec![], untouched: vec![], failed: vec![] };
@@ -74,6 +88,34 @@ impl Deployment {
         }
         Ok(all)
     }
+
+    /// Fails back, one after another, each volume whose primary a failover has taken from `options.to`. It can be repeated.
+    #[boxed]
+    pub async fn failback_all(&self, options: &FailbackOptions) -> Result<Failbacks, Error> {
+        if options.volume.is_some() || options.outputs.manifest.is_some() || options.outputs.export.is_some() {
+            return Err(Error::invalid(TAKES_NO_VOLUME, EXPORT_AFTERWARDS));
+        }
+        let mut all =
+            Failbacks { to: self.region(&options.to)?.name.clone(), volumes: vec![], untouched: vec![], failed: vec![] };
+        for part in self.created_volumes(None)? {
+            let volume = part.volume(None)?.name.clone();
+            match Box::pin(one_back(&part, options)).await {
+                Ok(Some(back)) => all.volumes.push(back),
+                Ok(None) => all.untouched.push(volume),
+                Err(error) => all.failed.push(FailedVolume { volume, error: error.to_string() }),
+            }
+            self.context.next_step();
+        }
+        Ok(all)
+    }
+}
+
+async fn one_back(part: &Deployment, options: &FailbackOptions) -> Result<Option<Failback>, Error> {
+    let survey = Clusters::of(part, None)?.survey(None, USUAL).await?;
+    let Some(head) = survey.newest.head() else { return Ok(None) };
+    let before = survey.newest.0.iter().rfind(|epoch| epoch.id.cluster != head.id.cluster);
+    let was_taken = before.is_some_and(|epoch| survey.name(epoch.id.cluster) == options.to && epoch.failovers < head.failovers);
+    Ok(if was_taken { Some(part.failback(options).await?) } else { None })
 }
 
 async fn one(part: &Deployment, options: &FailoverOptions, dry_run: bool) -> Result<Outcome, Error> {
@@ -118,5 +160,18 @@ impl fmt::Display for Failovers {
         }
         let (moved, untouched, failed) = (counted(self.moved.len(), "volume"), self.untouched.len(), self.failed.len());
         writeln!(f, "{moved} moved to {}, {untouched} with a primary elsewhere, {failed} failed", self.to)
+    }
+}
+
+impl fmt::Display for Failbacks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for back in &self.volumes {
+            writeln!(f, "volume {}\n{back}", back.volume)?;
+        }
+        for FailedVolume { volume, error } in &self.failed {
+            writeln!(f, "{volume}: {error}")?;
+        }
+        let (taken, untouched) = (counted(self.volumes.len(), "volume"), self.untouched.len());
+        writeln!(f, "{taken} that a failover took from {}, {untouched} others, {} failed", self.to, self.failed.len())
     }
 }

@@ -33,7 +33,7 @@ mod switchover;
 mod zones;
 
 pub use absent::Gaps;
-pub use all::{FailedVolume, Failovers};
+pub use all::{Failbacks, FailedVolume, Failovers};
 pub use changes::Change;
 pub(crate) use changes::KEY_ROTATE;
 pub(crate) use clusters::Clusters;

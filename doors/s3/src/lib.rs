@@ -121,13 +121,17 @@ impl Gateway {
         }
         signature_v2::verify(&self.keys, self.hosts.bucket_of(request.headers()), &mut request)?;
         guard::adopt_query(&mut request)?;
+        let length = request.headers().get(http::header::CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse::<usize>().ok());
         let reached = service::Reached::default();
         request.extensions_mut().insert(reached.clone());
         match self.service.call(request.map(s3s::Body::http_body)).await {
             // The library blames itself for each document that it cannot read to its end, and clients would repeat the request.
-            Ok(answer) if answer.status() == http::StatusCode::INTERNAL_SERVER_ERROR && !reached.get() => {
-                Err(s3_error!(InvalidRequest, "the body is cut off, or does not have the hash that was signed"))
-            }
+            Ok(answer) if answer.status() == http::StatusCode::INTERNAL_SERVER_ERROR && !reached.get() => Err(match length {
+                Some(length) if length > XML_BYTES_MAX => {
+                    s3_error!(MaxMessageLengthExceeded, "the document has more than {XML_BYTES_MAX} bytes")
+                }
+                _ => s3_error!(InvalidRequest, "the body is cut off, or does not have the hash that was signed"),
+            }),
             answered => answered.map(reading::unquote_etag).map_err(|error| s3_error!(InternalError, "{error:?}")),
         }
     }

@@ -84,6 +84,13 @@ fn clients_and_operators_go_on_without_any_one_host() {
     assert_eq!(states("for-va3"), ["open", "revoked"]);
     machines.run("va1", "key=$(sed -n 2p /var/lib/farshore/tls/ca.key); ! grep -F \"$key\" /etc/farshore/files.token eu1.token");
 
+    let said =
+        machines.run("eu1", "farshore format more --primary europe; farshore config more; farshore node list; farshore version");
+    assert!(["--token more.token", "packing on", "main-3", "(commit "].iter().all(|words| said.contains(words)), "{said}");
+    // An invitation comes by a chat.
+    let fenced = "(echo '```text'; farshore node invite fenced --region main; echo '```')";
+    machines.run("va3", &format!("{fenced} | ssh 10.1.0.14 farshore node join --listen 10.1.0.14"));
+
     machines.run("va2", "farshore token create files --operator --out ../branch/operator.token");
     let commands = [
         "status files",
@@ -111,6 +118,11 @@ fn clients_and_operators_go_on_without_any_one_host() {
         machines.refused("branch", &format!("farshore {command} --token operator.token"), "no topology was found");
     }
     machines.refused("branch", "farshore quota list files --token files.token", "this is for operators");
+    machines.run("va1", "farshore token create files --append --out ../branch/append.token");
+    for command in ["rm files:/one", "cp append.token files:/one", "clone files:/one files:/two"] {
+        let said = machines.try_run("branch", &format!("farshore {command} --token append.token")).stderr;
+        assert!(said.starts_with("error: ") && !said.contains("ERROR"), "{command}: {said}");
+    }
 }
 
 #[test]

@@ -82,3 +82,27 @@ fn with_a_client_s_token_an_operator_s_command_says_why_it_is_refused() {
     let limited = world.operate(PRIMARY, "replication limit --target eu-west --bandwidth 100").done();
     assert!(limited.text().contains("limited to 100 B/s") && limited.stderr.contains("has no unit"), "{limited:?}");
 }
+
+#[test]
+fn status_stops_waiting_for_a_silent_region_that_the_other_one_does_not_hear() {
+    let world = World::start(SINGLE);
+    for (silent, other) in [(MIRROR, PRIMARY), (PRIMARY, MIRROR)] {
+        world.pause_region(silent);
+        let said = world.cli(&["status"]).text();
+        assert!(said.contains(&format!("no answer, and {other} does not hear it")), "{said}");
+        world.resume_region(silent);
+        world.wait_recoverable();
+    }
+}
+
+#[test]
+fn a_client_whose_clock_is_a_year_behind_is_told_to_set_it() {
+    let world = World::start_faulty(|| farshore_live::topology::with_trash(SINGLE), None);
+    world.operate(PRIMARY, "token create demo --read-only --out reader.token").done();
+    let token = world.scratch("").join("reader.token");
+    for more in [&["--token", token.to_str().unwrap()][..], &[]] {
+        let mut command = world.command(&[&["ls", "demo:/"], more].concat());
+        let said = process::run(command.env("FAULTS_AHEAD", (-365 * 86_400).to_string()), ENDS_WITHIN).stderr;
+        assert!(said.contains("set the clock") && !said.contains("new one"), "{said}");
+    }
+}

@@ -27,6 +27,8 @@ pub struct Args {
 enum Verb {
     /// Run one metadata node
     Run(RunArgs),
+    /// Show the nodes; the same as `farshore status`
+    List(super::status::Args),
     /// Print an invitation, with which one further host joins as a node
     #[command(after_help = invitations::INVITE_HELP)]
     Invite(invitations::InviteArgs),
@@ -54,7 +56,7 @@ enum Verb {
     Remove(RemoveArgs),
     /// Replace a node by another one
     Replace(ReplaceArgs),
-    /// Restart nodes of this machine one after another; each hands over leadership first
+    /// Restart nodes one after another; each hands over leadership first
     Restart(RestartArgs),
     /// Print the last lines that a running node has logged
     Logs(logs::Args),
@@ -156,6 +158,7 @@ async fn restart(args: &RestartArgs) -> Done {
 pub async fn run(args: Args) -> Done {
     match args.verb {
         Some(Verb::Run(RunArgs { name, world })) => run::run(&name, &world).await,
+        Some(Verb::List(args)) => super::status::run(args).await,
         Some(Verb::Invite(args)) => invitations::invite(args).await,
         Some(Verb::Join(args)) => invitations::join(args).await,
         Some(Verb::Invitations { json, world }) => invitations::list(&world, json).await,

@@ -137,3 +137,18 @@ fn a_server_does_not_start_without_keys_or_with_plain_text_off_loopback() {
         }
     }
 }
+
+#[test]
+fn a_gateway_takes_the_keys_of_juicefs_and_names_the_limit_of_a_document() {
+    let world = World::start(ONE_NODE);
+    let mut command = world.command(&["gateway", "demo", &format!("127.0.0.1:{}", world.free_port()), "--cache-size", "0"]);
+    command.envs([("MINIO_ROOT_USER", USER), ("MINIO_ROOT_PASSWORD", SECRET)]);
+    let (gateway, document) =
+        (Daemon::start(&world, &mut command, "gateway", "is served at"), world.scratch("").join("document"));
+    fs::write(&document, format!("<Delete>{}</Delete>", " ".repeat(5 << 20))).unwrap();
+    let mut curl = Command::new("curl");
+    curl.args(["-sS", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]);
+    curl.args(["--user", &format!("{USER}:{SECRET}"), "--data-binary", &format!("@{}", document.display())]);
+    let answer = process::succeed(curl.arg(format!("{}/demo?delete=", gateway.said.trim_end_matches('/'))), SOON);
+    assert!(answer.contains("MaxMessageLengthExceeded"), "{answer}");
+}
