@@ -1,4 +1,4 @@
-//! Parses pages with executable blocks: `farshore-example` and `farshore-runbook`, and the `drill` at the top of a runbook.
+//! Parses pages with executable blocks: `farshore-example` and `farshore-runbook`, and the `drill` comments of a runbook.
 //!
 //! `docs/concepts/SEMANTICS.md` and `runbooks/README.md` describe the formats. A page is parsed completely before anything runs. An
 //! unknown line is an error, because nobody would check the claim in a skipped line. Every statement keeps its line number
@@ -62,7 +62,7 @@ pub enum WorldEvent {
     Pause,
     Resume,
     KillLeader(String),
-    /// Kills a node, and removes its directory.
+    /// Switches a node's host off.
     LoseNode(String),
     KillBucket(String),
     /// Kills the bucket's server, and removes its objects.
@@ -72,15 +72,19 @@ pub enum WorldEvent {
     /// From now on a program writes to the first mount.
     Load,
     StartBucket(String),
+    /// Switches the hosts of a region's nodes and its bucket off, and on again.
     KillRegion(String),
-    /// The two clusters no longer reach each other. Clients and commands reach both.
+    StartRegion(String),
+    /// The two clusters no longer reach each other. The clients' hosts reach both.
     Cut,
     Mend,
-    /// A failover of which no other region is told.
-    Promote(String),
     /// Copies the directories of a region's nodes, and puts that copy back.
     CopyDisks(String),
     RestoreDisks(String),
+    /// From now on the operator works on this host.
+    Operator(String),
+    /// A command of the operator.
+    Run(String),
 }
 
 /// A mount of an example.
@@ -136,6 +140,8 @@ pub struct Examples {
 pub struct Runbook {
     pub file: PathBuf,
     pub drill: Vec<Statement>,
+    /// The steps of further drills, which come between the lines.
+    pub later: Vec<Statement>,
     /// Never empty.
     pub lines: Vec<ShellLine>,
 }
@@ -156,7 +162,9 @@ pub fn runbook(file: &Path, text: &str) -> Result<Runbook, Failure> {
     let page = Page { file, text };
     let blocks = page.blocks(RUNBOOK)?;
     let lines = blocks.into_iter().flatten().map(|line| page.shell_line(line)).collect::<Result<Vec<_>, _>>()?;
-    Ok(Runbook { file: file.to_owned(), drill: page.drill()?, lines })
+    let mut drills = page.drills()?.into_iter();
+    let missing = || page.whole(&format!("a comment `{DRILL} .. -->`"), "none: the symptom would not be there");
+    Ok(Runbook { file: file.to_owned(), drill: drills.next().ok_or_else(missing)?, later: drills.flatten().collect(), lines })
 }
 
 impl Page<'_> {
@@ -210,11 +218,12 @@ impl Page<'_> {
         Ok(blocks)
     }
 
-    fn drill(&self) -> Result<Vec<Statement>, Failure> {
-        let found = self.text.lines().enumerate().find(|(_, text)| text.starts_with(DRILL));
-        let Some((at, text)) = found else {
-            return Err(self.whole(&format!("a comment `{DRILL} .. -->`"), "none: the symptom would not be there"));
-        };
+    fn drills(&self) -> Result<Vec<Vec<Statement>>, Failure> {
+        let found = self.text.lines().map(str::trim).enumerate().filter(|(_, text)| text.starts_with(DRILL));
+        found.map(|(at, text)| self.drill(at, text)).collect()
+    }
+
+    fn drill(&self, at: usize, text: &str) -> Result<Vec<Statement>, Failure> {
         let line = Line { number: at + 1, text: text.to_owned() };
         let Some(inner) = text.strip_prefix(DRILL).and_then(|rest| rest.trim().strip_suffix("-->")) else {
             return Err(self.failure(&line, "a comment that ends with `-->`", text));
@@ -304,7 +313,9 @@ fn world_event(words: &str) -> Option<WorldEvent> {
         ["resume"] => Some(WorldEvent::Resume),
         ["cut"] => Some(WorldEvent::Cut),
         ["reconnect"] => Some(WorldEvent::Mend),
-        ["promote", region] => Some(WorldEvent::Promote(region.to_owned())),
+        ["operator", host] => Some(WorldEvent::Operator(host.to_owned())),
+        ["$", ref command @ ..] => Some(WorldEvent::Run(command.join(" "))),
+        ["start-region", region] => Some(WorldEvent::StartRegion(region.to_owned())),
         ["copy-disks", region] => Some(WorldEvent::CopyDisks(region.to_owned())),
         ["restore-disks", region] => Some(WorldEvent::RestoreDisks(region.to_owned())),
         ["kill-region", region] => Some(WorldEvent::KillRegion(region.to_owned())),

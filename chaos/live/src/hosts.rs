@@ -37,8 +37,8 @@ pub type HostSpec = (&'static str, &'static str, &'static str);
 pub struct Hosts {
     root: tempfile::TempDir,
     hosts: Vec<(HostSpec, Namespace)>,
-    /// Each with whether it crosses between regions.
-    lines: Vec<(Line, bool)>,
+    /// Each with the hosts at its ends.
+    lines: Vec<(Line, [HostSpec; 2])>,
 }
 
 impl Hosts {
@@ -68,7 +68,7 @@ impl Hosts {
                 listeners: address.split(' ').map(|one| ((*name).to_owned(), one.parse::<SocketAddr>().unwrap())).collect(),
             });
             let is_far = one.0.1 != other.0.1;
-            lines.push((Line::between(ends, if is_far { far } else { LineSpec::default() }), is_far));
+            lines.push((Line::between(ends, if is_far { far } else { LineSpec::default() }), [one.0, other.0]));
         }
         let hosts = Hosts { root, hosts, lines };
         specs.iter().for_each(|(name, ..)| hosts.install(name, binary::farshore()));
@@ -92,7 +92,8 @@ impl Hosts {
         &self.hosts.iter().find(|((name, ..), _)| *name == host).expect("it is one of the hosts").1
     }
 
-    fn command(&self, host: &str, script: &str) -> Command {
+    /// The command that runs a script on a host, until its first command that fails.
+    pub fn command(&self, host: &str, script: &str) -> Command {
         eprintln!("{host}$ {script}");
         let mut command = Command::new("sh");
         let path = format!("{}/bin:{}/bin:/usr/bin:/bin", self.dir(host).display(), self.root.path().display());
@@ -126,7 +127,13 @@ impl Hosts {
 
     /// Cuts or mends all lines between regions.
     pub fn set_cut(&self, is_cut: bool) {
-        self.lines.iter().filter(|(_, is_far)| *is_far).for_each(|(line, _)| if is_cut { line.cut() } else { line.mend() });
+        self.set_cut_among(is_cut, |_| true);
+    }
+
+    /// The same for the lines between those hosts whose names pass.
+    pub fn set_cut_among(&self, is_cut: bool, passes: impl Fn(&str) -> bool) {
+        let is_meant = |[one, other]: &[HostSpec; 2]| one.1 != other.1 && passes(one.0) && passes(other.0);
+        self.lines.iter().filter(|(_, ends)| is_meant(ends)).for_each(|(line, _)| if is_cut { line.cut() } else { line.mend() });
     }
 
     /// Kills the process in a host's file `pid`, which is its node if it has one.

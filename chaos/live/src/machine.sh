@@ -13,7 +13,7 @@ boot() {
   if [ ! -e etc/fstab ]; then
     cp -a /etc/passwd /etc/group /etc/alternatives /etc/ld.so.cache etc
     touch etc/fstab programs/farshore
-    for name in ssh scp systemctl; do printf '#!/bin/sh\nexec sh -e %s %s "$@"\n' "$PWD/machine.sh" $name >programs/$name; done
+    for name in ssh scp systemctl journalctl; do printf '#!/bin/sh\nexec sh -e %s %s "$@"\n' "$PWD/machine.sh" $name >programs/$name; done
     chmod +x programs/*
   fi
   mount --bind "$1" programs/farshore
@@ -64,10 +64,14 @@ systemctl() {
     case $verb in
       enable) [ "$unit" = --now ] || { mkdir -p $UNITS/enabled && touch "$UNITS/enabled/$unit" && start "$unit"; } ;;
       disable) rm -f "$UNITS/enabled/$unit" ;;
+      start) start "$unit" ;;
       stop) stop "$unit" ;;
       *) exit 1 ;;
     esac
   done
 }
+
+# journalctl -u UNIT -n LINES
+journalctl() { tail -n "$4" "$HOME/$2.log"; }
 
 "$@"

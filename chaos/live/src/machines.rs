@@ -1,6 +1,7 @@
 //! [`Hosts`] that also have their own `/etc`, `/var`, `/mnt` and mounts, so that the program can install itself there, and that can lose power.
 //!
-//! The script `machine.sh` imitates `ssh`, `scp` and `systemctl`. `packaging/rehearse` runs the same commands under the real systemd.
+//! The script `machine.sh` imitates `ssh`, `scp`, `systemctl` and `journalctl`. With `FARSHORE_SYSTEMD=1`, `systemd.sh` takes its place, and
+//! each machine is a container that boots the real systemd.
 
 use crate::hosts::{HostSpec, Hosts};
 use crate::process::{self, Ended};
@@ -9,6 +10,7 @@ use crate::{LineSpec, binary, fuse, wait_for};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
+use std::process::Command;
 
 /// Dropping it kills all processes of the machines.
 pub struct Machines {
@@ -21,9 +23,11 @@ impl Machines {
     pub fn start(specs: &[HostSpec], far: LineSpec) -> Machines {
         fuse::require_fuse();
         let machines = Machines { hosts: Hosts::start(specs, far), names: specs.iter().map(|(name, ..)| *name).collect() };
+        let is_real = crate::from_env("FARSHORE_SYSTEMD", 0) != 0;
+        let script = if is_real { include_str!("systemd.sh") } else { include_str!("machine.sh") };
         for (name, _, address) in specs {
             let dir = machines.hosts.dir(name);
-            fs::write(dir.join("machine.sh"), include_str!("machine.sh")).unwrap();
+            fs::write(dir.join("machine.sh"), script).unwrap();
             symlink(&dir, dir.with_file_name(address.split(':').next().unwrap())).unwrap();
             machines.boot(name);
         }
@@ -49,6 +53,11 @@ impl Machines {
             (inside.into_iter().filter(|pid| process::signal(*pid, libc::SIGKILL)).count() == 0).then_some(())
         });
         fs::remove_file(file).unwrap();
+    }
+
+    /// Gives a machine that is off an empty disk.
+    pub fn wipe(&self, name: &str) {
+        self.hosts.run(name, "rm -rf etc var upper; mkdir -p etc/farshore");
     }
 
     /// A path below a running machine's root, by which the test sees that machine's mounts.
@@ -78,6 +87,11 @@ impl Machines {
             String::from_utf8_lossy(&ended.stdout),
             ended.stderr
         );
+    }
+
+    /// The command with which [`Machines::try_run`] runs a script.
+    pub fn command(&self, name: &str, script: &str) -> Command {
+        self.hosts.command(name, &Machines::entering(name, script))
     }
 
     fn entering(name: &str, script: &str) -> String {

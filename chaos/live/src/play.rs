@@ -27,8 +27,8 @@ pub trait Environment {
     /// Mounts the volume. The directory stays until the environment is dropped.
     fn mount(&mut self, line: &MountLine) -> PathBuf;
     fn event(&mut self, event: &WorldEvent);
-    /// Sets the environment variables that runbooks may use. The working directory is undefined.
-    fn prepare(&self, command: &mut Command);
+    /// The command that runs a line of the operator, with the variables that runbooks may use.
+    fn shell(&self, line: &str) -> Command;
 }
 
 /// Executes the statements of an example or a drill. Its shells have ended when this returns.
@@ -42,10 +42,14 @@ pub fn play(environment: &mut dyn Environment, file: &Path, statements: &[Statem
     Ok(())
 }
 
-/// Executes a runbook: its drill, and then all lines in order.
+/// Executes a runbook: its first drill, and then all lines and further drills in order.
 pub fn rehearse(environment: &mut dyn Environment, page: &Runbook) -> Result<(), Failure> {
     play(environment, &page.file, &page.drill)?;
+    let mut later = &page.later[..];
     for line in &page.lines {
+        let due;
+        (due, later) = later.split_at(later.partition_point(|statement| statement.line.number < line.line.number));
+        play(environment, &page.file, due)?;
         let attempt = catch_unwind(AssertUnwindSafe(|| shell_line(environment, line)));
         let outcome = attempt.unwrap_or_else(|panic| Err(reason(panic.as_ref())));
         outcome.map_err(|found| failure(&page.file, &line.line, format!("exit {:?}", line.exits), found))?;
@@ -131,10 +135,7 @@ fn error_text(error: i32) -> String {
 }
 
 fn shell_line(environment: &dyn Environment, line: &ShellLine) -> Result<(), String> {
-    let mut command = Command::new("sh");
-    command.args(["-c", &line.line.text]).current_dir("/");
-    environment.prepare(&mut command);
-    let ended = process::run(&mut command, SHELL_LINE_WITHIN);
+    let ended = process::run(&mut environment.shell(&line.line.text), SHELL_LINE_WITHIN);
     if ended.status.code().is_some_and(|code| line.exits.contains(&code)) {
         return Ok(());
     }
@@ -159,8 +160,10 @@ mod tests {
             panic!("a directory cannot do {event:?}");
         }
 
-        fn prepare(&self, command: &mut Command) {
-            command.env("MOUNT", self.0.path());
+        fn shell(&self, line: &str) -> Command {
+            let mut command = Command::new("sh");
+            command.args(["-c", line]).env("MOUNT", self.0.path());
+            command
         }
     }
 
@@ -215,5 +218,7 @@ mod tests {
         assert_eq!((failure.line, failure.expected.as_str()), (4, "exit [0, 4]"));
         assert!(failure.found.contains("exit status: 3"), "{failure}");
         assert_eq!(rehearse_text(&text.replace("echo x >", "cat")).unwrap_err().line, 1, "the drill is a claim as well");
+        let later = "<!-- drill: mount A us-east; A$ rm file -->\n```farshore-runbook\ntest -f \"$MOUNT\"/file\n```\n";
+        assert_eq!(rehearse_text(&format!("{text}{later}")).unwrap_err().line, 8, "a later drill comes between the lines");
     }
 }

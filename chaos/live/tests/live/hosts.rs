@@ -9,6 +9,7 @@ use serde_json::Value;
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
+use tokio::task::AbortHandle;
 
 /// `office` and `branch` have the regions' buckets and mounts. The operator is at `office`.
 pub const HOSTS: [HostSpec; 10] = [
@@ -39,13 +40,25 @@ fn deploy(node: &str) -> String {
 
 /// Starts the bucket of `office` or `branch`, which serves until `end`. Returns the variables that name it.
 pub fn bucket(hosts: &Hosts, host: &str, end: impl Future<Output = ()> + Send + 'static) -> String {
-    let keys = hosts.dir("office").join("keys");
-    fs::write(&keys, "access_key=a\nsecret_key=b\n").unwrap();
     let (variable, (_, _, address)) = if host == "office" { ("FIRST", HOSTS[0]) } else { ("SECOND", HOSTS[5]) };
-    let (directory, credentials) = (hosts.dir(host).join("bucket"), Credentials::new("a", "b"));
+    serve(hosts, (host, "bucket"), (variable, address), end).0
+}
+
+/// Serves a host's directory at an address. Returns the variables for its URL and its keys, and the server's task.
+pub fn serve(
+    hosts: &Hosts,
+    (host, directory): (&str, &str),
+    (variable, address): (&str, &str),
+    end: impl Future<Output = ()> + Send + 'static,
+) -> (String, AbortHandle) {
+    let keys = hosts.dir("office").join("keys");
+    if !keys.exists() {
+        fs::write(&keys, "access_key=a\nsecret_key=b\n").unwrap();
+    }
+    let (directory, credentials) = (hosts.dir(host).join(directory), Credentials::new("a", "b"));
     let config = BucketConfig { directory, listen: address.parse().unwrap(), bucket_name: host.to_owned(), credentials };
-    hosts.namespace(host).runtime().spawn(farshore_bucket::serve(config, end));
-    format!("{variable}=s3+http://{address}/{host} {variable}_KEYS={}\n", keys.display())
+    let task = hosts.namespace(host).runtime().spawn(farshore_bucket::serve(config, end));
+    (format!("{variable}=s3+http://{address}/{host} {variable}_KEYS={}\n", keys.display()), task.abort_handle())
 }
 
 /// Starts the two buckets, and returns the variables that name them.

@@ -35,6 +35,7 @@ mod hostile;
 mod hosts;
 mod import;
 mod interface;
+mod invited;
 mod jobs;
 mod journals;
 mod juicefs;

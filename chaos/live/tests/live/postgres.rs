@@ -74,7 +74,7 @@ fn mount(world: &World, region: &'static str) -> Mount {
 fn from_runbook(beginning: &str) -> String {
     let runbook = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../runbooks/region-lost.md")).unwrap();
     let mut commands = runbook.lines().filter_map(|line| line.trim().strip_prefix("farshore "));
-    commands.find(|line| line.starts_with(beginning) && !line.contains("--dry-run")).unwrap().replace("\"$FARSHORE_DIR\"/", "")
+    commands.find(|line| line.starts_with(beginning) && !line.contains("--dry-run")).unwrap().to_owned()
 }
 
 /// Runs pgbench, lets the copies fall behind a checkpoint, and returns how many transactions the mirror had been said to have.

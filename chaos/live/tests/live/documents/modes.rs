@@ -122,7 +122,7 @@ impl SharedEnvironment<'_> {
         let (file, statements, events) = (Path::new(SEMANTICS), example.in_mode(mode), example.events());
         // Only a killed leader is easy to undo.
         if !events.iter().all(|event| matches!(event, WorldEvent::KillLeader(_))) {
-            return play::play(&mut WorldEnvironment::new(&statements, nodes_for(&statements), false), file, &statements);
+            return play::play(&mut WorldEnvironment::new(nodes_for(&statements)), file, &statements);
         }
         self.directory += 1;
         // A mount of the example would hold a lease on a directory that it has made, which it does not on a volume's root.
@@ -162,7 +162,7 @@ impl Environment for SharedEnvironment<'_> {
         self.world.kill_node(&self.world.wait_leader(region));
     }
 
-    fn prepare(&self, _: &mut Command) {
+    fn shell(&self, _: &str) -> Command {
         panic!("a runbook needs a deployment of its own");
     }
 }

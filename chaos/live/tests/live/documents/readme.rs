@@ -4,7 +4,6 @@ use super::{WorldEnvironment, page};
 use farshore_live::play::Environment;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{blocks, fuse, process, tree};
-use std::process::Command;
 
 #[test]
 fn the_first_example_of_the_readme_writes_in_both_regions() {
@@ -12,15 +11,13 @@ fn the_first_example_of_the_readme_writes_in_both_regions() {
     let readme = page("README.md");
     let (_, rest) = readme.split_once("<!-- first example -->\n```\n").unwrap();
     let (script, _) = rest.split_once("```").unwrap();
-    let environment = WorldEnvironment::new(&[], 1, false);
+    let environment = WorldEnvironment::new(1);
     let (world, here) = (&environment.world, environment.world.scratch("reader"));
     // The example begins without a deployment.
     world.operate(PRIMARY, "down --purge").done();
     tree::write(&here.join("SOMEWHERE"), 10, 10_000, 1);
 
-    let mut command = Command::new("sh");
-    environment.prepare(command.args(["-exc", script]).current_dir(&here));
-    let ended = process::run(&mut command, 3 * SOON);
+    let ended = process::run(environment.shell(&format!("set -ex\n{script}")).current_dir(&here), 3 * SOON);
     let said = String::from_utf8_lossy(&ended.stdout);
     assert!(ended.status.success() && said.contains("\nhello\n"), "{said}{}", ended.stderr);
     assert!(world.pids().is_empty() && !fuse::mounts().iter().any(|mount| mount.point.starts_with(&here)), "{said}");

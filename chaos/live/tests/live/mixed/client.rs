@@ -289,7 +289,7 @@ async fn through_library(fs: &FileSystem, home: &Path, change: &Change) -> farsh
     }
 }
 
-fn through_mount(home: &Path, change: &Change, sync: bool) -> Result<(), String> {
+pub fn through_mount(home: &Path, change: &Change, sync: bool) -> Result<(), String> {
     let write = |before: &str, path: &str, options: &str, data: &Content| {
         let (source, sync) = (as_file(data), if sync { ",fsync" } else { "" });
         shell(home, &format!("{before} exec dd if={} of={path} bs=1M status=none {options}{sync}", source.path().display()))

@@ -1,6 +1,8 @@
 //! The mixed run. A seed draws a volume's features, and then one event after the other: an operator's command or a disaster. Meanwhile
 //! three tenants change their directories through drawn doors, and keep journals outside the volume. After each event the volume is compared
 //! with these, and after each disaster also all that an operator relies on. The timing of real processes is not part of the seed.
+//!
+//! Every sixth seed draws the README's deployment instead, which `hosts` plays.
 
 mod change;
 mod client;
@@ -9,17 +11,18 @@ mod coverage;
 mod disasters;
 mod disks;
 mod features;
+mod hosts;
 mod journal;
 mod past;
 mod presigned;
 mod region;
+mod report;
 mod run;
 mod seeds;
 mod site;
 mod tree;
 
 use coverage::Pairs;
-use farshore_types::Locked;
 use features::Feature;
 use run::{Run, Stage};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -69,9 +72,11 @@ fn events() -> impl Iterator<Item = &'static Event> {
     commands::COMMANDS.iter().chain(disasters::DISASTERS)
 }
 
-/// Returns the findings of one seed. A run ends early if it cannot go on, which is a finding too. The `named` events take the places
-/// of the first drawn ones.
+/// Returns the findings of one seed. The `named` events take the places of the first drawn ones.
 fn findings_of(seed: u64, named: &[&str], pairs: &mut Pairs) -> Vec<String> {
+    if seed % 6 == 5 {
+        return hosts::findings_of(seed, named);
+    }
     let mut run = Run::start(seed);
     let wanted = std::env::var("FARSHORE_EVENTS").unwrap_or_default();
     let is_wanted = |event: &&Event| wanted.split('|').any(|part| event.name.contains(part));
@@ -83,9 +88,7 @@ fn findings_of(seed: u64, named: &[&str], pairs: &mut Pairs) -> Vec<String> {
         *event = events().find(|event| event.name == *name).unwrap();
     }
     let ended = catch_unwind(AssertUnwindSafe(|| drawn.iter().for_each(|event| run.play(event, pairs))));
-    let mut findings = run.site.findings.locked().clone();
-    findings
-        .extend(ended.err().map(|panic| format!("the run cannot go on: {}", panic.downcast_ref::<String>().map_or("", |it| it))));
+    let findings = run.site.report.findings(seed, ended);
     if findings.is_empty() && run.site.has(Feature::Packing) {
         run.site.tell(format_args!("the packs at the end: {}", run.site.attempt("gc demo --json").json()["packs"]));
     }
@@ -97,5 +100,5 @@ fn findings_of(seed: u64, named: &[&str], pairs: &mut Pairs) -> Vec<String> {
     if !findings.is_empty() {
         run.site.keep_logs(seed);
     }
-    findings.iter().map(|finding| format!("FARSHORE_SEED={seed}: {}", finding.lines().next().unwrap_or_default())).collect()
+    findings
 }

@@ -4,7 +4,8 @@ use super::client::{Client, Door, as_file, shell};
 use super::commands;
 use super::features::Feature;
 use super::journal::{Explanation, Journal, name_of, words};
-use super::run::{Run, Stage, read_tenants};
+use super::report::Report;
+use super::run::{Run, Stage, Tenant, read_tenants};
 use super::site::Site;
 use super::tree::{self, Content, Tree};
 use crate::handovers::{Upload, wait_follows};
@@ -102,13 +103,13 @@ pub fn lose(run: &mut Run, points: &[&str]) {
     let is_whole = check_absent(run, &promoted, &found, inspector.path());
     drop(inspector);
     let losses = if is_whole {
-        let losses = explain(run, found);
+        let losses = explain(&mut run.tenants, found);
         run.under_load(|stage| come_back(stage.site, lost));
         losses
     } else {
         // The absent blocks come back with their bucket.
         come_back(&run.site, lost);
-        explain(run, read_tenants(&run.site.inspect().join("tenants")))
+        explain(&mut run.tenants, read_tenants(&run.site.inspect().join("tenants")))
     };
     settle(&run.site, &losses, &leftovers, true);
 }
@@ -129,7 +130,7 @@ pub fn split(run: &mut Run) {
     });
     unfinished.into_iter().for_each(|file| file.finish(run));
     let leftovers = run.collect_leftovers();
-    let losses = explain(run, read_tenants(&run.site.inspect().join("tenants")));
+    let losses = explain(&mut run.tenants, read_tenants(&run.site.inspect().join("tenants")));
     run.under_load(|stage| come_back(stage.site, old));
     settle(&run.site, &losses, &leftovers, true);
 }
@@ -153,7 +154,7 @@ pub fn lose_majority(run: &mut Run) {
     });
     unfinished.into_iter().for_each(|file| file.finish(run));
     let leftovers = run.collect_leftovers();
-    let losses = explain(run, read_tenants(&run.site.inspect().join("tenants")));
+    let losses = explain(&mut run.tenants, read_tenants(&run.site.inspect().join("tenants")));
     run.under_load(|stage| lost.iter().for_each(|name| drop(stage.site.run(&format!("node add {name}")))));
     settle(&run.site, &losses, &leftovers, false);
 }
@@ -162,7 +163,7 @@ pub fn lose_majority(run: &mut Run) {
 fn settle(site: &Site, losses: &[Loss], leftovers: &str, is_complete: bool) {
     let manifest = site.json("manifest show demo");
     assert!(manifest["complete"] == is_complete, "whether the manifest should be complete: {is_complete}; {manifest}");
-    losses.iter().for_each(|loss| loss.check_names(site, &manifest, leftovers));
+    losses.iter().for_each(|loss| loss.check_names(&site.report, &manifest, leftovers));
     site.run(if is_complete { "manifest dismiss demo --yes" } else { "manifest dismiss demo --force --yes" });
     shell(site.inspect().path(), "rm -f tenants/*/.unfinished*").unwrap();
 }
@@ -252,7 +253,7 @@ fn check_absent(run: &Run, promoted: &Value, found: &[Tree], root: &Path) -> boo
 }
 
 /// What a failover has done to one tenant.
-struct Loss {
+pub struct Loss {
     home: String,
     journal: Journal,
     found: Tree,
@@ -260,17 +261,17 @@ struct Loss {
 }
 
 /// New journals then begin at the trees as they are.
-fn explain(run: &mut Run, found: Vec<Tree>) -> Vec<Loss> {
-    let of = |(tenant, found): (&mut super::run::Tenant, Tree)| {
+pub fn explain(tenants: &mut [Tenant], found: Vec<Tree>) -> Vec<Loss> {
+    let of = |(tenant, found): (&mut Tenant, Tree)| {
         let journal = std::mem::replace(&mut tenant.journal, Journal::after(found.clone()));
         Loss { home: tenant.home(), explanations: journal.explain(&found), journal, found }
     };
-    run.tenants.iter_mut().zip(found).map(of).collect()
+    tenants.iter_mut().zip(found).map(of).collect()
 }
 
 impl Loss {
     /// Each acknowledged change that is lost is named, and no change that is kept.
-    fn check_names(&self, site: &Site, manifest: &Value, leftovers: &str) {
+    pub fn check_names(&self, report: &Report, manifest: &Value, leftovers: &str) {
         let (home, journal) = (&self.home, &self.journal);
         let lines = manifest["lines"].as_array().unwrap().iter();
         let paths: Vec<&str> = lines.flat_map(|line| [&line["path"], &line["to"]]).filter_map(Value::as_str).collect();
@@ -283,16 +284,16 @@ impl Loss {
                 .collect()
         };
         let Some(unnamed) = self.explanations.iter().map(unnamed).min_by_key(Vec::len) else {
-            return site.find(format_args!("{home} has no prefix of its changes: {}", journal.describe(&self.found)));
+            return report.find(format_args!("{home} has no prefix of its changes: {}", journal.describe(&self.found)));
         };
-        site.tell(format_args!(
+        report.tell(format_args!(
             "{home} has kept {} of {} changes",
             self.explanations.last().unwrap().kept,
             journal.entries().len()
         ));
         if !unnamed.is_empty() {
             let how = journal.describe(&self.found);
-            site.find(format_args!(
+            report.find(format_args!(
                 "{home} has lost the changes {unnamed:?}, which no list names: {how}\n{paths:?}\n{leftovers}"
             ));
         }
@@ -302,7 +303,7 @@ impl Loss {
         let wrong: BTreeSet<&str> =
             own.filter(|path| !name_of(path).starts_with('.') && !may_be_lost.contains(name_of(path))).collect();
         if !wrong.is_empty() {
-            site.find(format_args!(
+            report.find(format_args!(
                 "the manifest names {wrong:?}, which have lost nothing: {}\n{manifest}",
                 journal.describe(&self.found)
             ));

@@ -6,6 +6,7 @@ use super::coverage::Pairs;
 use super::features::{self, Feature};
 use super::journal::{Entry, Journal};
 use super::past::Past;
+use super::report::Report;
 use super::site::{Site, becomes_true};
 use super::tree::{self, Tree};
 use super::{Event, Play};
@@ -19,8 +20,8 @@ use std::time::Duration;
 
 pub const TENANTS: [&str; 3] = ["a", "b", "c"];
 /// Most changes of one tenant during one event. Each pause is longer than the last, so that they span a long event too.
-const CHANGES_MAX: u32 = 60;
-const PAUSE_GROWS_BY: Duration = Duration::from_millis(20);
+pub const CHANGES_MAX: u32 = 60;
+pub const PAUSE_GROWS_BY: Duration = Duration::from_millis(20);
 /// A client that can pack begins each event with so many new files, because chance seldom puts two into one batch.
 /// The first four after a pause are sent at once.
 const FILES_TO_PACK: u32 = 8;
@@ -32,11 +33,51 @@ pub struct Tenant {
     pub name: &'static str,
     pub client: Option<Client>,
     pub journal: Journal,
-    random: Random,
+    pub author: Author,
+}
+
+/// What draws a tenant's changes.
+pub struct Author {
+    name: &'static str,
+    pub random: Random,
     files: u64,
 }
 
+impl Author {
+    /// Draws a change of this kind, has it made, and records it. `make` also gets whether to ask for an fsync, without which a door
+    /// that `keeps_back` promises nothing. Returns `false` if the tree allows no such change.
+    pub fn change(
+        &mut self,
+        journal: &mut Journal,
+        (kind, keeps_back): (Kind, bool),
+        make: impl FnOnce(&Change, bool) -> Result<(), String>,
+    ) -> bool {
+        self.files += 1;
+        let Some(change) = Change::draw(kind, journal.tree(), &format!("{}{}", self.name, self.files), &mut self.random) else {
+            return false;
+        };
+        let sync = matches!(change, Change::Create { .. } | Change::Write { .. }) && self.random.below(4) == 0;
+        let error = make(&change, sync).err();
+        journal.record(Entry { change, error, is_durable: sync || !keeps_back });
+        true
+    }
+}
+
 impl Tenant {
+    pub fn new(name: &'static str, random: &mut Random) -> Tenant {
+        let author = Author { name, random: Random::new(random.draw()), files: 0 };
+        Tenant { name, client: None, journal: Journal::after(Tree::new()), author }
+    }
+
+    /// Finds a tree that lacks one of the first `kept` changes of the journal. A new journal then begins at the tree as it is.
+    pub fn compare(&mut self, found: Tree, kept: usize, report: &Report) {
+        if !self.journal.explain(&found).iter().any(|it| it.kept >= kept) || !tree::unreadable(&found).is_empty() {
+            let door = self.client.as_ref().map(|client| client.door);
+            report.find(format_args!("{} has not what {door:?} acknowledged: {}", self.name, self.journal.describe(&found)));
+        }
+        self.journal = Journal::after(found);
+    }
+
     pub fn home(&self) -> String {
         format!("tenants/{}", self.name)
     }
@@ -119,8 +160,7 @@ impl Run {
         }
         site.run("token create demo --read-write --out library.token");
         let tenant = |name| {
-            let (journal, random) = (Journal::after(Tree::new()), Random::new(random.draw()));
-            let tenant = Tenant { name, client: None, journal, random, files: 0 };
+            let tenant = Tenant::new(name, &mut random);
             site.run(&format!("token create demo --read-write --subdir /{} --out {}", tenant.home(), tenant.token()));
             tenant
         };
@@ -175,7 +215,7 @@ impl Run {
         let acknowledged = &TENANTS.map(|_| AtomicUsize::new(0));
         std::thread::scope(|scope| {
             let mut clients = vec![];
-            for (Tenant { name, client, journal, random, files }, count) in self.tenants.iter_mut().zip(acknowledged) {
+            for (Tenant { client, journal, author, .. }, count) in self.tenants.iter_mut().zip(acknowledged) {
                 let Some(client) = client.as_ref() else { continue };
                 clients.push(client);
                 let packs = site.has(Feature::Packing) && client.door == Door::WriteBack;
@@ -187,17 +227,13 @@ impl Run {
                             break;
                         }
                         assert!(!absent.iter().cycle().take(LOOKUPS).any(|name| name.exists()));
-                        *files += 1;
-                        let kind = *random.pick(client.door.kinds());
+                        let kind = *author.random.pick(client.door.kinds());
                         let kind = if packs && made < FILES_TO_PACK { Kind::Create } else { kind };
-                        let Some(change) = Change::draw(kind, journal.tree(), &format!("{name}{files}"), random) else {
-                            continue;
-                        };
-                        let sync = matches!(change, Change::Create { .. } | Change::Write { .. }) && random.below(4) == 0;
-                        let error = client.make(site, &change, sync).err();
-                        journal.record(Entry { change, error, is_durable: sync || client.door != Door::WriteBack });
-                        count.store(journal.acknowledged(), Ordering::SeqCst);
-                        sleep(made * PAUSE_GROWS_BY);
+                        if author.change(journal, (kind, client.door == Door::WriteBack), |it, sync| client.make(site, it, sync))
+                        {
+                            count.store(journal.acknowledged(), Ordering::SeqCst);
+                            sleep(made * PAUSE_GROWS_BY);
+                        }
                     }
                 });
             }
@@ -216,13 +252,7 @@ impl Run {
     pub fn compare(&mut self, kept: impl Fn(&Journal) -> usize) {
         let trees = read_tenants(&self.site.inspect().join("tenants"));
         for (tenant, found) in self.tenants.iter_mut().zip(trees) {
-            let (journal, kept) = (&tenant.journal, kept(&tenant.journal));
-            let is_explained = journal.explain(&found).iter().any(|it| it.kept >= kept);
-            if !is_explained || !tree::unreadable(&found).is_empty() {
-                let door = tenant.client.as_ref().map(|client| client.door);
-                self.site.find(format_args!("{} has not what {door:?} acknowledged: {}", tenant.name, journal.describe(&found)));
-            }
-            tenant.journal = Journal::after(found);
+            tenant.compare(found, kept(&tenant.journal), &self.site.report);
         }
     }
 

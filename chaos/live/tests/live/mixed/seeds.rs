@@ -57,6 +57,21 @@ fn a_fixed_one_with_distant_regions_has_no_finding() {
     play([230], &events, Duration::ZERO);
 }
 
+#[test]
+fn a_fixed_one_on_invited_hosts_has_no_finding() {
+    let events = [
+        "host off",
+        "host replaced",
+        "region lost",
+        "clients rebooted",
+        "nodes restarted",
+        "link cut",
+        "switchover",
+        "region lost",
+    ];
+    play([5], &events, Duration::ZERO);
+}
+
 /// `FARSHORE_SEED` is the first seed, and `FARSHORE_MIXED_SECONDS` the time in which further ones begin. `FARSHORE_EVENTS='region|clock'`
 /// draws only the events whose names have one of these parts. `FARSHORE_MIXED_ZONES=1` gives every seed zones, and 0 none.
 #[test]

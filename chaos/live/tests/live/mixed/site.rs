@@ -1,18 +1,17 @@
-//! The deployment of a run as its operator sees it, and the findings so far.
+//! The deployment of a run as its operator sees it.
 
 use super::coverage;
 use super::features::{self, Feature, Features};
+use super::report::Report;
 use crate::disaster::WITHOUT_PROXIES;
 use crate::encryption::make_key;
 use crate::keeping::now;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{LineSpec, Mount, MountSpec, Output, World, process, wait_for};
-use farshore_types::Locked;
 use serde_json::Value;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -32,8 +31,7 @@ pub struct Site {
     /// Whether the first mirror's region is the primary now.
     is_moved: AtomicBool,
     serial: AtomicU64,
-    began: Instant,
-    pub findings: Mutex<Vec<String>>,
+    pub report: Report,
 }
 
 impl Site {
@@ -48,8 +46,8 @@ impl Site {
         if !features.contains(&Feature::DeclaredWorkers) {
             [PRIMARY, MIRROR].into_iter().for_each(|region| world.worker(region));
         }
-        let (is_moved, serial, findings) = Default::default();
-        Site { world, features, line, outside, is_moved, serial, began: Instant::now(), findings }
+        let (is_moved, serial) = Default::default();
+        Site { world, features, line, outside, is_moved, serial, report: Report::begin() }
     }
 
     pub fn has(&self, feature: Feature) -> bool {
@@ -88,13 +86,11 @@ impl Site {
     }
 
     pub fn tell(&self, what: impl Display) {
-        eprintln!("{:6.1} s  {what}", self.began.elapsed().as_secs_f64());
+        self.report.tell(what);
     }
 
-    /// Records that the product has broken a promise. The run goes on.
     pub fn find(&self, what: impl Display) {
-        self.tell(format_args!("FINDING: {what}"));
-        self.findings.locked().push(what.to_string());
+        self.report.find(what);
     }
 
     /// Copies the logs of all processes to a place that outlasts the deployment.
