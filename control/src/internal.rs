@@ -54,7 +54,7 @@ pub mod periodic {
 }
 
 pub mod silence {
-    pub use crate::silence::{Silence, cause, checked_volumes, note_refused_token};
+    pub use crate::silence::{Silence, cause, check_token, checked_volumes};
 }
 
 pub mod text {

@@ -319,6 +319,20 @@ pub fn parse_inodes(text: &str) -> Result<u64, &'static str> {
     farshore_types::topology::units::parse_count(text).ok_or("write a number such as 50000 or 1M")
 }
 
+/// Reads a user's number, or its name on this machine.
+#[doc(hidden)]
+pub fn parse_user(text: &str) -> Result<u32, &'static str> {
+    let named = || Some(nix::unistd::User::from_name(text).ok()??.uid.as_raw());
+    text.parse().ok().or_else(named).ok_or("this machine knows no such user; write its number")
+}
+
+/// The same for a group.
+#[doc(hidden)]
+pub fn parse_group(text: &str) -> Result<u32, &'static str> {
+    let named = || Some(nix::unistd::Group::from_name(text).ok()??.gid.as_raw());
+    text.parse().ok().or_else(named).ok_or("this machine knows no such group; write its number")
+}
+
 fn no_quota(subject: impl Display) -> Error {
     Error::refused(format!("{subject} has no quota"), "`farshore quota list` shows those that exist")
 }

@@ -106,7 +106,7 @@ impl Deployment {
         // The checks of a bucket write to it, which would make this directory.
         if let RegionEdit::AddMirror { bucket, .. } | RegionEdit::AddTarget { bucket, .. } = &request.edit
             && let Some(directory) = bucket.url.as_deref().and_then(|url| BucketUrl::parse(url).ok()?.directory())
-            && !directory.read_dir().is_ok_and(|mut entries| entries.next().is_some())
+            && (!directory.exists() || directory.read_dir().is_ok_and(|mut entries| entries.next().is_none()))
         {
             let state = if directory.exists() { "is empty, and becomes" } else { "does not exist, and is made as" };
             self.context.note(&format!("note: {} {state} the bucket; only then is it checked", directory.display()));
@@ -136,7 +136,7 @@ impl Deployment {
     #[boxed]
     pub async fn mirrors(&self, volume: Option<&str>) -> Result<Mirrors, Error> {
         let observer = self.observer(volume)?;
-        silence::note_refused_token(self, &observer).await;
+        silence::check_token(self, &observer).await?;
         let lag = observer.poll_lag().await;
         let mirrors = lag.regions.iter().filter(|line| line.role != Role::Primary).filter_map(|line| {
             let region = self.topology.clusters().find(|region| region.name == line.region)?;

@@ -16,7 +16,7 @@ const ASKED_AT_ONCE: usize = 64;
 pub struct Silence(Vec<(String, AdminError)>);
 
 impl Silence {
-    /// Asks all clusters. `None` as soon as one answers.
+    /// Asks all clusters. `None` as soon as one answers. One that says that the token is no operator's speaks for all.
     #[boxed]
     pub async fn of(observer: &Observer) -> Option<Silence> {
         let clusters = observer.topology().clusters();
@@ -24,7 +24,10 @@ impl Silence {
             clusters.map(|region| async move { (region.name.clone(), observer.ask(region, &AdminCall::Lag).await) }).collect();
         let mut errors = vec![];
         while let Some((region, answer)) = asked.next().await {
-            errors.push((region, answer.err()?));
+            match answer.err()? {
+                error if error.is_for_operators() => return Some(Silence(vec![(region, error)])),
+                error => errors.push((region, error)),
+            }
         }
         errors.sort_by(|one, other| one.0.cmp(&other.0));
         Some(Silence(errors))
@@ -84,12 +87,18 @@ pub async fn checked_volumes(deployment: &Deployment, volume: Option<&str>) -> R
     Ok(vec![all.swap_remove(own.unwrap_or(0))])
 }
 
-/// For a command that prints also what is unknown: reports a note if the clusters refuse the token that it was given.
+/// For a command that prints also what is unknown: reports a note if the clusters refuse the token that it was given. Fails if the token
+/// is valid and no operator's, because the nodes would then seem to be down.
 #[boxed]
-pub async fn note_refused_token(deployment: &Deployment, observer: &Observer) {
+pub async fn check_token(deployment: &Deployment, observer: &Observer) -> Result<(), Error> {
     if deployment.token_file().is_ok_and(|file| file.is_some_and(|file| file.has_secret()))
-        && let Some(refusal) = Silence::of(observer).await.and_then(|silence| silence.refusal())
+        && let Some(silence) = Silence::of(observer).await
+        && let Some(refusal) = silence.refusal()
     {
+        if silence.0.iter().any(|(_, error)| error.is_for_operators()) {
+            return Err(Error::refused(printable(&refusal), "`farshore lag` works with any token of the volume"));
+        }
         deployment.context.note(&printable(&refusal));
     }
+    Ok(())
 }

@@ -54,22 +54,25 @@ pub async fn run(args: Args) -> Done {
         }
         return Ok(EXIT_DONE);
     };
-    let (mut all, is_region) = (vec![], deployment.topology.region(bucket).is_some());
+    let (mut all, mut failed, is_region) = (vec![], vec![], deployment.topology.region(bucket).is_some());
     for part in deployment.created_volumes(Some(&deployment.region(region)?.name))? {
+        let name = &part.volume(None)?.name;
         if is_region && part.topology.region(bucket).is_none() {
-            note(&format!("note: {} does not use {bucket}, and stays as it is", part.volume(None)?.name));
+            note(&format!("note: {name} does not use {bucket}, and stays as it is"));
             continue;
         }
-        let settings = change(&part, &args).await?;
-        if !args.json {
-            print(&text(&settings.volume, settings.packing));
+        match change(&part, &args).await {
+            Ok(settings) => all.push(settings),
+            Err(error) => failed.push(format!("{name}: {}", error.what)),
         }
-        all.push(settings);
+        deployment.context.next_step();
     }
     if args.json {
         print_json(&all);
+    } else {
+        all.iter().for_each(|settings| print(&text(&settings.volume, settings.packing)));
     }
-    Ok(EXIT_DONE)
+    if failed.is_empty() { Ok(EXIT_DONE) } else { Err(CliError::failed(failed.join("\n"), "the other volumes are changed")) }
 }
 
 /// `deployment` has only one volume.

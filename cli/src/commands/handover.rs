@@ -261,7 +261,7 @@ async fn failover(args: FailoverArgs) -> Result<(), CliError> {
         if !outcome.failed.is_empty() {
             return Err(CliError::failed(
                 "not every volume has moved",
-                "repeat the command, or fail over each of the others by its name",
+                "the lines above give the reason for each; the command can be repeated",
             ));
         }
     } else if dry_run {

@@ -46,7 +46,7 @@ pub async fn run(args: Args) -> Done {
     let observers = silence::checked_volumes(&world, volume.as_deref()).await?;
     let observers = Vec::from_iter(observers.into_iter().map(Observer::for_any_token));
     let (observer, further) = observers.split_first().expect("every topology has a volume");
-    silence::note_refused_token(&world, observer).await;
+    silence::check_token(&world, observer).await?;
     loop {
         let view = observer.poll_lag().await;
         match (args.json, args.watch) {

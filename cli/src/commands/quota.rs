@@ -6,8 +6,9 @@ use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{Table, bytes, print, print_json};
 use crate::place::Place;
 use farshore_control::Deployment;
-use farshore_control::quotas::{ExactSubject, NEARLY_FULL, QuotaList, QuotaView, parse_capacity, parse_inodes};
-use nix::unistd::{Group, User};
+use farshore_control::quotas::{
+    ExactSubject, NEARLY_FULL, QuotaList, QuotaView, parse_capacity, parse_group, parse_inodes, parse_user,
+};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
@@ -64,21 +65,11 @@ pub struct Subject {
     #[arg(long)]
     path: Option<OsString>,
     /// The files of this user: its number, or its name on this machine
-    #[arg(long, value_parser = user)]
+    #[arg(long, value_parser = parse_user)]
     uid: Option<u32>,
     /// The files of this group: its number, or its name on this machine
-    #[arg(long, value_parser = group)]
+    #[arg(long, value_parser = parse_group)]
     gid: Option<u32>,
-}
-
-fn user(text: &str) -> Result<u32, &'static str> {
-    let named = || Some(User::from_name(text).ok()??.uid.as_raw());
-    text.parse().ok().or_else(named).ok_or("this machine knows no such user; write its number")
-}
-
-fn group(text: &str) -> Result<u32, &'static str> {
-    let named = || Some(Group::from_name(text).ok()??.gid.as_raw());
-    text.parse().ok().or_else(named).ok_or("this machine knows no such group; write its number")
 }
 
 /// As [`VolumeArgs`], with a path of any bytes in the volume's place.
@@ -190,8 +181,11 @@ mod tests {
 
     #[test]
     fn a_user_and_a_group_are_numbers_or_names() {
-        assert_eq!([user("root"), user("1234"), group("root"), group("7")], [Ok(0), Ok(1234), Ok(0), Ok(7)]);
-        assert!(user("no such user").is_err() && group("-1").is_err());
+        assert_eq!(
+            [parse_user("root"), parse_user("1234"), parse_group("root"), parse_group("7")],
+            [Ok(0), Ok(1234), Ok(0), Ok(7)]
+        );
+        assert!(parse_user("no such user").is_err() && parse_group("-1").is_err());
     }
 
     #[test]

@@ -37,7 +37,7 @@ pub async fn run(args: Args) -> Done {
     let world = args.world.location().with_volume(args.volume.as_deref()).await?;
     let observers = silence::checked_volumes(&world, args.volume.as_deref()).await?;
     let (observer, further) = observers.split_first().expect("every topology has a volume");
-    silence::note_refused_token(&world, observer).await;
+    silence::check_token(&world, observer).await?;
     let status = async |observer: &Observer| observer.status(|name| process::alive(&world.dir, name).map(|file| file.pid)).await;
     let mut view = status(observer).await;
     for node in view.nodes.iter_mut().filter(|node| node.role == NodeRole::Down) {

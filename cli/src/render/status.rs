@@ -7,6 +7,7 @@ use farshore_types::{counted, rfc3339};
 use farshore_wire::cache_group::{CacheGroupView, CacheMemberView, MemberFigures};
 use farshore_wire::parts::stopped;
 use farshore_wire::view::{NodeView, SessionView, StatusView, VolumeView};
+use std::collections::BTreeSet;
 
 pub fn status(view: &StatusView) -> String {
     let mut nodes = Table::new(&["NODE", "REGION", "ROLE", "APPLIED", "PID", "ADDRESS", "CERTIFICATE ENDS"]);
@@ -51,7 +52,11 @@ pub fn status(view: &StatusView) -> String {
     text.push_str(&buckets.render());
     if !view.sessions.is_empty() {
         let mut sessions = Table::new(&["SESSION", "KIND", "HOST", "REGION", "MOUNT", "OPTIONS"]);
-        for session in &view.sessions {
+        // A worker has one session with each region's cluster.
+        let mut workers = BTreeSet::new();
+        for session in
+            view.sessions.iter().filter(|it| it.kind != "worker" || it.pid == 0 || workers.insert((&it.host, it.pid, &it.region)))
+        {
             let id = session.id.chars().take(8).collect();
             let cells = [&session.kind, &session.host, &session.region, &session.mount, &session.options];
             sessions.row(std::iter::once(id).chain(cells.into_iter().map(|cell| or_dash(cell))).collect());
@@ -59,10 +64,6 @@ pub fn status(view: &StatusView) -> String {
         text.push_str(&format!("\n{}", sessions.render()));
         if view.more_sessions > 0 {
             text.push_str(&format!("and {}\n", counted(view.more_sessions, "more session")));
-        }
-        let has_mirrors = view.volumes.iter().any(|volume| !volume.mirrors.is_empty());
-        if has_mirrors && view.sessions.iter().filter(|session| session.kind == "worker").count() > 1 {
-            text.push_str("A worker has one session with each region's cluster.\n");
         }
         for session in &view.sessions {
             let id = || session.id.chars().take(8).collect();

@@ -65,7 +65,7 @@ const ACTIONS = {
     label: "Set a quota", plan: true, about: "A limit that you leave empty stays as it is, and 0 lifts it.",
     fields: [
       { name: "kind", label: "What it limits", choices: ["directory", "user", "group"] },
-      { name: "of", label: "The directory, with / for the whole volume, or the number of the user or the group", example: "/projects/ada" },
+      { name: "of", label: "The directory, with / for the whole volume, or the user or the group", example: "/projects/ada" },
       { name: "capacity", label: "Most space", example: "100GiB", optional: true }, { name: "inodes", label: "Most inodes", optional: true },
     ],
   },

@@ -61,6 +61,6 @@ export function invitationsPage(view, latest) {
     it.state === "open" && button(view, { action: "revoke_invitation", id: it.id }, "Revoke", it.node),
   ];
   const list = ({ is_kept: isKept, invitations }) => !isKept ? note(prose("Only a deployment of `farshore format --listen` invites hosts."))
-    : table(["Node", "Region", "State", "Expires", "Used", "Action"], invitations.toReversed().map(row), "No host was invited.");
+    : table(["Node", "Region", "State", "Expires", "Used", "Action"], invitations.toReversed().map(row), "No host that answers has made an invitation.");
   return page("invitations", "Invitations", answer.value?.is_kept && button(view, { action: "invite" }), listed(answer, list));
 }

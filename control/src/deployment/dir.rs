@@ -44,6 +44,8 @@ pub struct Directory {
     root: PathBuf,
 }
 
+const CHANGE_LOCK: &str = "apply.lock";
+
 /// Holds the lock until dropped.
 #[derive(Debug)]
 pub struct DirectoryLock(#[allow(dead_code, reason = "the lock lives as long as the file is open")] File);
@@ -208,7 +210,12 @@ impl Directory {
 
     /// Takes the lock for a change of a deployment that exists, without waiting. `up` can still start a process that the change waits for.
     pub fn lock_for_change(&self) -> Result<DirectoryLock, Error> {
-        self.take("apply.lock", "`farshore apply`, `node restart` or similar change")
+        self.take(CHANGE_LOCK, "`farshore apply`, `node restart` or similar change")
+    }
+
+    /// Whether any process has that lock.
+    pub(crate) fn is_locked_for_change(&self) -> bool {
+        File::open(self.root.join(CHANGE_LOCK)).is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
     }
 
     fn take(&self, lock: &str, holder: &str) -> Result<DirectoryLock, Error> {

@@ -37,9 +37,11 @@ impl Invitation {
         format!("{MAGIC}:{}", BASE64_URL_SAFE_NO_PAD.encode(json))
     }
 
-    /// Takes the line also if a terminal or a mail program has wrapped it, or if it stands in a fence of Markdown.
+    /// Takes the line also if a terminal or a mail program has wrapped it, and from a fence of Markdown in other text.
     pub fn parse(text: &[u8]) -> Result<Invitation, Error> {
-        let unfenced = text.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().starts_with(b"```")).flatten();
+        let lines = Vec::from_iter(text.split(|byte| *byte == b'\n'));
+        let mut parts = lines.split(|line| line.trim_ascii().starts_with(b"```"));
+        let unfenced = parts.nth(1).unwrap_or(&lines).iter().copied().flatten();
         let packed: Vec<u8> = unfenced.copied().filter(|byte| !byte.is_ascii_whitespace() && *byte != b'`').collect();
         let encoded = packed.strip_prefix(format!("{MAGIC}:").as_bytes());
         let decoded = match encoded.map(|encoded| BASE64_URL_SAFE_NO_PAD.decode(encoded)) {

@@ -115,7 +115,11 @@ async fn one_back(part: &Deployment, options: &FailbackOptions) -> Result<Option
     let Some(head) = survey.newest.head() else { return Ok(None) };
     let before = survey.newest.0.iter().rfind(|epoch| epoch.id.cluster != head.id.cluster);
     let was_taken = before.is_some_and(|epoch| survey.name(epoch.id.cluster) == options.to && epoch.failovers < head.failovers);
-    Ok(if was_taken { Some(part.failback(options).await?) } else { None })
+    if !was_taken {
+        return Ok(None);
+    }
+    part.context.done(&format!("volume {}", survey.record.name));
+    part.failback(options).await.map(Some)
 }
 
 async fn one(part: &Deployment, options: &FailoverOptions, dry_run: bool) -> Result<Outcome, Error> {
@@ -123,6 +127,9 @@ async fn one(part: &Deployment, options: &FailoverOptions, dry_run: bool) -> Res
     options.confirm_dead.retain(|region| part.topology.clusters().any(|own| own.name == *region));
     if options.confirm_dead.is_empty() {
         return Ok(Outcome::Untouched);
+    }
+    if part.topology.clusters().all(|own| options.confirm_dead.contains(&own.name)) {
+        return Err(Error::refused("it has no mirror outside the lost regions", "wait until one is back, or restore a backup"));
     }
     let clusters = Clusters::of(part, None)?;
     let survey = Box::pin(clusters.survey(part.topology.region(&options.to), options.patience)).await?;
@@ -166,7 +173,7 @@ impl fmt::Display for Failovers {
 impl fmt::Display for Failbacks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for back in &self.volumes {
-            writeln!(f, "volume {}\n{back}", back.volume)?;
+            write!(f, "{}: {back}", back.volume)?;
         }
         for FailedVolume { volume, error } in &self.failed {
             writeln!(f, "{volume}: {error}")?;

@@ -10,6 +10,7 @@ use super::survey::Survey;
 use super::switchover::{self, Switchover, SwitchoverOptions};
 use crate::buckets::Buckets;
 use crate::error::IS_SET_LOST;
+use crate::observe::redirection;
 use crate::text::bytes;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
@@ -97,6 +98,9 @@ impl Deployment {
         let run = Run { options, clusters: &clusters, survey: &survey, to };
         let outcome = Box::pin(run.make(&mut copier)).await;
         copier.stop().await;
+        if let Some(first) = survey.record.first_bucket_of(&to.name).filter(|first| first.name != to.name) {
+            self.context.note(&format!("note: {}", redirection(&survey.record.name, &to.name, &first.name)));
+        }
         outcome
     }
 }

@@ -27,8 +27,8 @@ mod watermarks;
 pub(crate) mod zones;
 
 pub use lag::HEARD_SECONDS_MAX;
-pub(crate) use status::vacancy_notice;
 pub use status::{RegionProbe, merge_status};
+pub(crate) use status::{redirection, vacancy_notice};
 pub use summary::{VolumeSummary, VolumeVerdict, nobody_copies};
 pub use verdict::{has_only_time, is_broken, overall, region_verdicts, why_not_serving};
 pub use zones::leaderless_zones;
@@ -153,7 +153,7 @@ impl Observer {
         let asked = self.topology().clusters().map(|region| async move {
             tokio::select! {
                 answer = self.ask_lag(region) => (region, answer),
-                cause = unheard::region(&self.caller, region) => (region, Err(Outage { kind: OutageKind::Unreachable, cause })),
+                cause = unheard::region(self, region) => (region, Err(Outage { kind: OutageKind::Unreachable, cause })),
             }
         });
         // All answers get the same time, so that a slow cluster does not make the others' answers old.
@@ -246,7 +246,7 @@ impl Observer {
             };
             tokio::select! {
                 probe = self.probe(region) => probe,
-                cause = unheard::region(&self.caller, region) => silent(cause),
+                cause = unheard::region(self, region) => silent(cause),
             }
         });
         let (probes, lag) = join(join_all(probes), self.poll_lag()).await;

@@ -7,7 +7,7 @@ use farshore_wire::admin::{ClusterStatus, Health};
 use farshore_wire::primary;
 use farshore_wire::roles::NodeRole;
 use farshore_wire::usage::OperationStats;
-use farshore_wire::view::{BucketView, LagView, NodeView, SessionView, StatusView, VolumeView};
+use farshore_wire::view::{BucketView, LagView, NodeView, SessionView, StatusView};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The answers of a region's nodes.
@@ -58,7 +58,9 @@ pub fn merge_status(
     let vacant = Vec::from_iter(vacant.flatten());
     let notices = told.chain(ending_certificates(&nodes, now_us / 1_000_000)).chain(wrong_clocks(&nodes));
     let volume = newest.and_then(|status| status.volume.clone());
-    let notices = notices.chain(vacancy_notice(&vacant)).chain(volume.iter().flat_map(redirections)).collect();
+    let redirections =
+        volume.iter().flat_map(|it| it.redirected.iter().map(|(region, first)| redirection(&it.name, region, first)));
+    let notices = notices.chain(vacancy_notice(&vacant)).chain(redirections).collect();
     StatusView {
         nodes,
         buckets: buckets.collect(),
@@ -89,12 +91,11 @@ pub(crate) fn vacancy_notice(vacant: &[String]) -> Option<String> {
     (!vacant.is_empty()).then(|| format!("the topology declares voters that their clusters lack: {}; {fix}", vacant.join(", ")))
 }
 
-/// A notice for each region whose clients an operator has sent to another bucket, because nothing ends that by itself.
-fn redirections(volume: &VolumeView) -> impl Iterator<Item = String> {
-    volume.redirected.iter().map(|(region, first)| {
-        let end = format!("farshore config {} --bucket {region}={region}", volume.name);
-        format!("the clients of {region} write to the bucket of {first}; `{end}` ends that")
-    })
+/// The notice for a region whose clients an operator has sent to another bucket, because nothing ends that by itself.
+pub(crate) fn redirection(volume: &str, region: &str, first: &str) -> String {
+    format!(
+        "the clients of {region} write to the bucket of {first}; `farshore config {volume} --bucket {region}={region}` ends that"
+    )
 }
 
 /// Returns the rates of clients' requests to a region's bucket. A worker reports to every cluster, so the cluster that knows of the most requests counts.

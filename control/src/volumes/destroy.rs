@@ -209,7 +209,7 @@ async fn check_not_copied(part: &Deployment, name: &str) -> Result<(), Error> {
     let (client, addresses) = (part.admin(CALL_DEADLINE)?, all_addresses(&part.topology));
     let wait = part.context.wait("the leaders to rule out a copy of their clusters", part.context.at_most(OWNED_WITHIN));
     let refused = |why: &str| {
-        let fix = "`farshore status` has the details; on a clone, `farshore down --purge --dir DIR` removes its directory and leaves the buckets";
+        let fix = "a new leader needs half a minute for that, so repeat the command; if `farshore status` names a copy, see runbooks/older-copy.md";
         Error::refused(format!("{name} was not destroyed, because another host may need its objects: {why}"), fix)
     };
     loop {

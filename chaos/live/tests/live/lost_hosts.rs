@@ -88,7 +88,7 @@ fn clients_and_operators_go_on_without_any_one_host() {
         machines.run("eu1", "farshore format more --primary europe; farshore config more; farshore node list; farshore version");
     assert!(["--token more.token", "packing on", "main-3", "(commit "].iter().all(|words| said.contains(words)), "{said}");
     // An invitation comes by a chat.
-    let fenced = "(echo '```text'; farshore node invite fenced --region main; echo '```')";
+    let fenced = "(echo Here you go; echo '```text'; farshore node invite fenced --region main; echo '```')";
     machines.run("va3", &format!("{fenced} | ssh 10.1.0.14 farshore node join --listen 10.1.0.14"));
 
     machines.run("va2", "farshore token create files --operator --out ../branch/operator.token");
@@ -135,6 +135,8 @@ fn any_host_restarts_all_nodes_which_keep_their_states_and_take_new_settings() {
         machines.run(name, "cd /var/lib/farshore/nodes/*/state && touch kept");
     }
     soon(&machines, "eu1", "farshore events | grep 'is the primary'");
+    let other_change = "flock /var/lib/farshore/apply.lock ssh eu1 farshore node restart --all";
+    machines.refused("va2", other_change, "runs on the host of main-2");
     let restarted = json(&machines, "eu1", "node restart --all")["restarted"].clone();
     assert_eq!(
         Vec::from_iter(restarted.as_array().unwrap().iter().map(|it| &it["name"])),

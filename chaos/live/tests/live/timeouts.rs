@@ -79,6 +79,7 @@ fn with_a_client_s_token_an_operator_s_command_says_why_it_is_refused() {
         let said = fails(&world, &format!("{verb} --token client.token"), 1, &["refuses this command: this is for operators"]);
         assert!(!said.contains("no cluster") && !said.contains("is silent"), "{verb}: {said}");
     }
+    assert_eq!(world.operate(PRIMARY, "status --token client.token").text(), "", "no node is shown as down");
     let limited = world.operate(PRIMARY, "replication limit --target eu-west --bandwidth 100").done();
     assert!(limited.text().contains("limited to 100 B/s") && limited.stderr.contains("has no unit"), "{limited:?}");
 }

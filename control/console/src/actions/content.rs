@@ -2,7 +2,7 @@
 
 use farshore_control::internal::credentials::Source;
 use farshore_control::internal::text::bytes;
-use farshore_control::quotas::{QuotaSubject, QuotaView, parse_capacity, parse_inodes};
+use farshore_control::quotas::{QuotaSubject, QuotaView, parse_capacity, parse_group, parse_inodes, parse_user};
 use farshore_control::snapshots::SnapshotRestore;
 use farshore_control::token::{TokenInfo, TokenOptions, parse_lifetime};
 use farshore_control::trash::Trashed;
@@ -156,15 +156,11 @@ fn unconfirmed(regions: &[String]) -> String {
 
 impl QuotaKind {
     fn subject(self, of: &str) -> Result<QuotaSubject, Error> {
-        let number = || {
-            of.trim()
-                .parse()
-                .map_err(|_| Error::invalid(format!("{of:?} is no number of a user or a group"), "write for example 1000"))
-        };
+        let wrong = |fix| Error::invalid(format!("{of:?} is no user or group"), fix);
         Ok(match self {
             QuotaKind::Directory => QuotaSubject::Path(of.to_owned()),
-            QuotaKind::User => QuotaSubject::User(number()?),
-            QuotaKind::Group => QuotaSubject::Group(number()?),
+            QuotaKind::User => QuotaSubject::User(parse_user(of.trim()).map_err(wrong)?),
+            QuotaKind::Group => QuotaSubject::Group(parse_group(of.trim()).map_err(wrong)?),
         })
     }
 

@@ -131,7 +131,8 @@ fn describe(call: &AdminCall, names: Names) -> Option<AuditEvent> {
         A::ReplaceBucket { region, address, .. } => ("bucket replace", format!("{region}: {address}")),
         A::RegionRemove { region } => ("region remove", region.clone()),
         A::TokenAdd { token } => {
-            ("token create", format!("{} {}: {} {}", token.id, token.name, token.grant.access, token.subdir))
+            let access = if token.grant.is_operator { "operator".to_owned() } else { token.grant.access.to_string() };
+            ("token create", format!("{} {}: {access} {}", token.id, token.name, token.subdir))
         }
         A::Snapshot { change } => {
             let (action, of_numbers) = change.described()?;

@@ -162,7 +162,11 @@ fn region_lost_works() {
 
 #[test]
 fn come_back_works() {
-    let hosts = rehearse("come-back");
+    let hosts = rehearse_after("come-back", |hosts| {
+        let said = hosts.run("farshore config demo --bucket us-east=eu-west; until farshore failback --all --to us-east --dry-run 2>&1; do sleep 1; done");
+        assert!(said.contains("the clients of us-east write to the bucket of eu-west"), "{said}");
+        hosts.run("farshore config demo --bucket us-east=us-east");
+    });
     assert_eq!(hosts.run("cat lost/epoch-1/new"), "lost\n");
     assert_goes_on(&hosts, "copied");
 }
