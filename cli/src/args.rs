@@ -201,9 +201,6 @@ pub enum Command {
     Console(commands::console::Args),
     /// Print the script by which a shell completes commands
     Completions { shell: clap_complete::Shell },
-    /// Print the release and its commit, as --version does
-    #[command(hide = true)]
-    Version,
     /// Write the pages for `man` into a directory
     #[command(hide = true)]
     Manual { directory: std::path::PathBuf },
@@ -250,8 +247,16 @@ pub fn parse_from(words: Vec<OsString>) -> Result<Command, clap::Error> {
     Ok(Cli::from_arg_matches(&matches_of(words)?)?.command)
 }
 
+/// What people type for a verb or a flag that has another name.
+const SYNONYMS: [(&[&str], &str); 2] = [(&["version"], "--version"), (&["node", "list"], "status")];
+
 fn matches_of(mut words: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
     let cli = Cli::command();
+    for (typed, meant) in SYNONYMS {
+        if words.get(1..=typed.len()).is_some_and(|first| first == typed) {
+            words.splice(1..=typed.len(), [meant.into()]);
+        }
+    }
     if let [_, verb, rest @ ..] = words.as_mut_slice()
         && let Some(verb) = cli.find_subcommand(&*verb).filter(|verb| verb.get_name() == "replication")
     {

@@ -171,10 +171,6 @@ async fn run(command: Command) -> Done {
         Command::Dump(args) => commands::load::dump(args).await,
         Command::Adopt(args) => commands::load::adopt(args).await,
         Command::Completions { shell } => commands::manual::completions(shell),
-        Command::Version => {
-            output::print(&format!("farshore {}\n", args::VERSION));
-            Ok(error::EXIT_DONE)
-        }
         Command::Manual { directory } => commands::manual::pages(&directory),
         Command::Mount(args) => commands::mount::run(args).await,
         Command::Umount(args) => commands::umount::run(args).await,

@@ -23,7 +23,7 @@ const ACTIONS = {
     about: "A target region has only a bucket, which gets a copy of all data. The change is written to the topology, and nobody remounts.",
     fields: [
       { name: "region", label: "Name of the region", example: "gcp-us" },
-      { name: "bucket", label: "Its bucket", example: "s3://name, gs://name, az://account/name, https://host/name or /path" },
+      { name: "bucket", label: "Its bucket", example: "s3://name, gs://name, az://account/name, an address as in JuiceFS, or /path" },
       {
         name: "credentials", label: "Where its credentials are, on this machine and on those of the clients. Never type the credentials themselves",
         example: "file=/etc/farshore/keys or chain=aws", optional: true,

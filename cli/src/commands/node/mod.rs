@@ -27,8 +27,6 @@ pub struct Args {
 enum Verb {
     /// Run one metadata node
     Run(RunArgs),
-    /// Show the nodes; the same as `farshore status`
-    List(super::status::Args),
     /// Print an invitation, with which one further host joins as a node
     #[command(after_help = invitations::INVITE_HELP)]
     Invite(invitations::InviteArgs),
@@ -158,7 +156,6 @@ async fn restart(args: &RestartArgs) -> Done {
 pub async fn run(args: Args) -> Done {
     match args.verb {
         Some(Verb::Run(RunArgs { name, world })) => run::run(&name, &world).await,
-        Some(Verb::List(args)) => super::status::run(args).await,
         Some(Verb::Invite(args)) => invitations::invite(args).await,
         Some(Verb::Join(args)) => invitations::join(args).await,
         Some(Verb::Invitations { json, world }) => invitations::list(&world, json).await,
