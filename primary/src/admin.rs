@@ -293,8 +293,12 @@ impl Admin<'_> {
         let farshore_types::Rank { epoch, failovers } = crate::newest_lineage(kv)?.rank();
         let mirrors =
             crate::machine::role::roster(kv)?.into_iter().filter(|cluster| *cluster != epoch.cluster).map(name).collect();
-        let redirected =
-            volume.present().filter_map(|it| Some((it.name.clone(), volume.first_bucket_of(&it.name)?.name.clone())));
+        let redirected = volume.present().filter_map(|region| {
+            let first = volume
+                .first_bucket_of(&region.name)
+                .filter(|first| region.writes_to == Some(first.id) && first.id != region.id)?;
+            Some((region.name.clone(), first.name.clone()))
+        });
         Ok(Some(VolumeView {
             name: volume.name.clone(),
             uuid: volume.uuid.to_string(),
@@ -311,7 +315,7 @@ impl Admin<'_> {
             machine: header.version,
             compression: (volume.compression != Compression::None).then(|| volume.compression.name().to_owned()),
             encrypted: volume.encrypted,
-            redirected: redirected.filter(|(region, first)| region != first).collect(),
+            redirected: redirected.collect(),
         }))
     }
 

@@ -164,7 +164,7 @@ function failingList(view, region, { blocks, more }) {
 }
 
 function workerList({ workers = [], ledger, error }) {
-  const row = worker => [text(`${worker.host}:${worker.pid}`), worker.region, worker.state, `${worker.leases} of ${worker.slots}`,
+  const row = worker => [`${worker.host}:${worker.pid}`, worker.region, worker.state, `${worker.leases} of ${worker.slots}`,
     bytes(worker.done_bytes), figure(worker.seen_seconds_ago, seconds)];
   const states = Object.entries(ledger?.workers ?? {}).map(([state, number]) => `${count(number)} ${state}`).join(", ");
   const busiest = workers.toSorted((one, other) => other.leases - one.leases);

@@ -10,7 +10,7 @@ const IS_UNCLIPPED: &str = "(scrollTo(0, 0), document.documentElement.scrollWidt
     && document.getElementById('banner').getBoundingClientRect().bottom <= innerHeight
     && [...document.querySelectorAll('#banner, #banner :is(div, h2, p), #regions, #regions .card')].every(it => it.scrollWidth <= it.clientWidth)";
 pub const ARE_CELLS_WHOLE: &str = "document.documentElement.scrollWidth <= innerWidth
-    && [...document.querySelectorAll('main td')].every(it => it.getBoundingClientRect().right <= innerWidth && it.scrollWidth <= it.clientWidth + 1)";
+    && [...document.querySelectorAll('main td')].every(it => it.getBoundingClientRect().right <= it.closest('section').getBoundingClientRect().right && it.scrollWidth <= it.clientWidth + 1)";
 
 /// The rules of WCAG and of good practice that axe-core finds broken.
 pub fn violations(browser: &mut Browser) -> String {
