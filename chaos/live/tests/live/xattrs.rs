@@ -41,7 +41,8 @@ fn shows_births() -> bool {
 
 /// The kernel's times are long, so that the counts do not depend on the machine's speed.
 fn plain_files_cost_no_query(world: &World) {
-    crate::backups::write(world, "unseen");
+    let unseen = ["unseen", "unseen-too", "unseen-as-well"];
+    unseen.iter().for_each(|name| drop(crate::backups::write(world, name)));
     let flags =
         &["-o", "allow_other", "--attr-cache=1h", "--entry-cache=1h", "--dir-entry-cache=1h", "--metadata-cache=0", "--no-bgjob"];
     let mount = world.mount(MountSpec { name: "counted", flags, ..MountSpec::default() });
@@ -58,8 +59,9 @@ fn plain_files_cost_no_query(world: &World) {
         "for i in 1 2 3 4 5 6 7 8 9 10; do getfacl plain; getfattr -d plain; getcap plain; as 1001 1001 test -r plain; done";
     let of_lookups = queries(&mount, || drop(run(mount.path(), script)));
     assert_eq!((of_writes, of_lookups), (0, 0));
-    let of_birth = queries(&mount, || assert_eq!(mount.join("unseen").metadata().unwrap().created().is_ok(), shows_births()));
-    assert_eq!(of_birth, 1, "the lookup brings the birth time");
+    // Every two seconds, a lookup also asks for the access of its directory.
+    let of_birth = |name| queries(&mount, || assert_eq!(mount.join(name).metadata().unwrap().created().is_ok(), shows_births()));
+    assert_eq!(unseen.map(of_birth).into_iter().min(), Some(1), "the lookup brings the birth time");
     run(mount.path(), "setfattr -n user.a -v 1 plain; stat plain");
     assert_eq!(queries(&mount, || drop(run(mount.path(), script))), 1, "one query brings all attributes");
 }

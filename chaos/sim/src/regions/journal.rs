@@ -336,7 +336,8 @@ impl Journal {
                 Err(ErrorKind::NotPermitted) if self.is_adopted => return None,
                 // The first files of a pack were purged before this one came.
                 Err(ErrorKind::SliceConflict) if has_packs => return None,
-                Err(_) if world.has_failed_over() => return None,
+                // Rival epochs can have the same count of failovers, so only this shows that the records rest on the other one.
+                Err(_) if world.has_failed_over() => return self.give_up(world),
                 Err(kind) => {
                     world
                         .common
