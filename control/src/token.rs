@@ -403,6 +403,7 @@ async fn if_behind(zones: &[Deployment], region: &str, id: TokenId, has: bool) -
     }
     tokio::time::timeout(MIRROR_WAIT, join_all(waits)).await.is_err().then(|| region.to_owned())
 }
+
 /// Reads how long a token is valid; `None` for `never`.
 #[doc(hidden)]
 pub fn parse_lifetime(text: &str) -> Result<Option<Duration>, &'static str> {

@@ -1,5 +1,6 @@
 //! Fails over every volume whose primary is in a lost region, and brings those back. Each volume decides by itself, so one that is refused stops no other.
 
+use super::Outputs;
 use super::clusters::{Clusters, USUAL};
 use super::failback::{Failback, FailbackOptions};
 use super::failover::{Failover, FailoverOptions};
@@ -14,8 +15,6 @@ use std::fmt;
 
 /// Volumes that fail over at the same time.
 const AT_ONCE: usize = 32;
-const TAKES_NO_VOLUME: &str = "--all takes no volume, --manifest or --export";
-const EXPORT_AFTERWARDS: &str = "leave them out; `farshore manifest export VOLUME` writes the files afterwards";
 
 /// The outcome of [`Deployment::failover_all`].
 #[derive(Debug, Serialize)]
@@ -64,9 +63,7 @@ impl Deployment {
         if options.confirm_dead.is_empty() {
             return Err(Error::invalid("--all needs the lost region", "name it with --confirm-dead REGION"));
         }
-        if options.volume.is_some() || options.outputs.manifest.is_some() || options.outputs.export.is_some() {
-            return Err(Error::invalid(TAKES_NO_VOLUME, EXPORT_AFTERWARDS));
-        }
+        check_for_all(options.volume.as_deref(), &options.outputs)?;
         options.confirm_dead.iter().chain([&options.to]).try_for_each(|region| self.region(region).map(drop))?;
         let mut all = Failovers { to: options.to.clone(), moved: vec![], previews: vec![], untouched: vec![], failed: vec![] };
         let parts = self.created_volumes(None)?;
@@ -92,9 +89,7 @@ impl Deployment {
     /// Fails back, one after another, each volume whose primary a failover has taken from `options.to`. It can be repeated.
     #[boxed]
     pub async fn failback_all(&self, options: &FailbackOptions) -> Result<Failbacks, Error> {
-        if options.volume.is_some() || options.outputs.manifest.is_some() || options.outputs.export.is_some() {
-            return Err(Error::invalid(TAKES_NO_VOLUME, EXPORT_AFTERWARDS));
-        }
+        check_for_all(options.volume.as_deref(), &options.outputs)?;
         let mut all =
             Failbacks { to: self.region(&options.to)?.name.clone(), volumes: vec![], untouched: vec![], failed: vec![] };
         for part in self.created_volumes(None)? {
@@ -108,6 +103,15 @@ impl Deployment {
         }
         Ok(all)
     }
+}
+
+/// Refuses the options that can apply to only one volume.
+fn check_for_all(volume: Option<&str>, outputs: &Outputs) -> Result<(), Error> {
+    if volume.is_some() || outputs.manifest.is_some() || outputs.export.is_some() {
+        let fix = "leave them out; `farshore manifest export VOLUME` writes the files afterwards";
+        return Err(Error::invalid("--all takes no volume, --manifest or --export", fix));
+    }
+    Ok(())
 }
 
 async fn one_back(part: &Deployment, options: &FailbackOptions) -> Result<Option<Failback>, Error> {

@@ -113,10 +113,14 @@ impl Invited {
         });
     }
 
+    /// The index of the primary's last committed entry.
+    pub fn committed(&self, host: &str) -> u64 {
+        wait_for("the primary to answer", SOON, || json(&self.machines, host, "lag demo")["regions"][0]["committed"].as_u64())
+    }
+
     /// Waits until every region can recover all that the primary has now.
     pub fn wait_recoverable(&self, host: &str) {
-        let committed = || json(&self.machines, host, "lag demo")["regions"][0]["committed"].as_u64();
-        let goal = wait_for("the primary to answer", SOON, committed);
+        let goal = self.committed(host);
         self.wait_regions(host, "every region to have everything", |region| region["recoverable"].as_u64() >= Some(goal));
     }
 }

@@ -1,13 +1,13 @@
 //! Carries out the drills and the lines of a runbook in the README's deployment.
 
-use crate::first_hour::{json, soon};
+use crate::first_hour::soon;
 use crate::hosts::serve;
 use crate::invited::{Invited, client_in, hosts_in};
 use farshore_live::document::{MountLine, WorldEvent};
 use farshore_live::load::Load;
 use farshore_live::play::Environment;
-use farshore_live::world::{PRIMARY, SOON};
-use farshore_live::{blocks, process, wait_for};
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
+use farshore_live::{blocks, process};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -69,8 +69,7 @@ impl Environment for OnHosts {
         let (deployment, operator) = (&self.deployment, self.operator.as_str());
         match event {
             WorldEvent::CaughtUp => {
-                let committed = || json(&deployment.machines, operator, "lag demo")["regions"][0]["committed"].as_u64();
-                let goal = wait_for("the primary to answer", SOON, committed);
+                let goal = deployment.committed(operator);
                 deployment.wait_regions(operator, "the mirror to have applied everything", |region| {
                     region["region"] == PRIMARY || region["mirror_applied"].as_u64() >= Some(goal)
                 });
@@ -95,7 +94,9 @@ impl Environment for OnHosts {
             WorldEvent::Load => self.load = Some(Load::slow(&deployment.mounted(client_in(PRIMARY)))),
             WorldEvent::KillRegion(region) => deployment.kill_region(region),
             WorldEvent::StartRegion(region) => deployment.start_region(region),
-            WorldEvent::Cut => deployment.machines.hosts.set_cut_among(true, |host| host.contains('-')),
+            WorldEvent::Cut => {
+                deployment.machines.hosts.set_cut_among(true, |host| ![PRIMARY, MIRROR].map(client_in).contains(&host))
+            }
             WorldEvent::Mend => deployment.machines.hosts.set_cut(false),
             WorldEvent::CopyDisks(region) => self.with_disks(region, "cp -a var copy"),
             WorldEvent::RestoreDisks(region) => self.with_disks(region, "rm -r var; mv copy var"),
