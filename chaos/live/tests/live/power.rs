@@ -4,7 +4,7 @@
 //! `FARSHORE_CUTS=2` cuts the power twice after every step. The default is one cut after every step, except for ordinary
 //! steps of the log, of which only some are followed by a cut.
 
-use crate::disks::{Alone, directory, forget_boot};
+use crate::disks::{Alone, directory, forget_boot, log_of};
 use farshore_live::trace::{ForgetfulDisk, Step, What, read};
 use farshore_live::{Caller, Random, World, WorldOptions, wait_for};
 use farshore_types::*;
@@ -71,6 +71,10 @@ fn tree_after(
     if to.join("state.mark").exists() {
         forget_boot(world, NODE);
     }
+    // A node that knows its last place waits 12 s for a clone of itself to answer.
+    if to.join("place").exists() {
+        fs::remove_file(to.join("place")).unwrap();
+    }
     fs::create_dir_all(to.join("state")).unwrap();
     fs::write(to.join("state/data.mdb"), random.bytes(4096)).unwrap();
     let mut session = [0; 16];
@@ -136,8 +140,9 @@ fn law_24_a_power_cut_after_any_write_of_a_node_loses_nothing_that_was_acknowled
     let world = World::start_traced(WorldOptions { nodes: 1, block_size: "64KiB" }, SHORT, NODE);
     let (known, traces) = live(&world);
     let address = world.address(NODE).unwrap();
-    // A traced world has no mirror. It would show each earlier disk to be an older copy, and halt the node (law 19).
     world.kill_node(NODE);
+    // A mirror or the bucket would show each earlier disk to be an older copy, and halt the node (law 19). A traced world has no mirror.
+    world.kill_bucket(REGION);
     // A single node need not wait long for others. It reads the copy of the topology that `up` made.
     let copy = world.dir().join("topology.toml");
     let text = fs::read_to_string(&copy).unwrap();
@@ -158,7 +163,7 @@ fn law_24_a_power_cut_after_any_write_of_a_node_loses_nothing_that_was_acknowled
         for _ in 0..times {
             let tree = tree_after(&world, &address, &disk, &mut random, SERVES);
             let at = format!("step {number}, {} of {}", kind_of(&step.what), step.path.display());
-            let tree = tree.unwrap_or_else(|| panic!("{at}: the node does not serve"));
+            let tree = tree.unwrap_or_else(|| panic!("{at}: the node does not serve; its log ends with\n{}", end_of_log(&world)));
             // One more operation may have been in flight.
             let allowed = &known[answered..known.len().min(answered + 2)];
             assert!(allowed.iter().any(|known| known.tree == tree), "{at}: after {answered} operations the node tells {tree:?}");
@@ -173,6 +178,12 @@ fn law_24_a_power_cut_after_any_write_of_a_node_loses_nothing_that_was_acknowled
     // The check must detect a disk that ignores flushes.
     let tree = tree_after(&world, &address, &lying, &mut random, GIVEN_UP);
     assert_ne!(tree.as_ref(), known.last().map(|known| &known.tree), "a disk that forgets everything lost nothing");
+}
+
+fn end_of_log(world: &World) -> String {
+    let log = log_of(world, NODE);
+    let lines = Vec::from_iter(log.lines());
+    lines[lines.len().saturating_sub(3)..].join("\n")
 }
 
 fn kind_of(what: &What) -> &'static str {
