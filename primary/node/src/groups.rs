@@ -2,7 +2,7 @@
 //!
 //! Only one change of a volume's group is under way at a time. A group that fails leaves the others running, and the listener answers its
 //! calls with the reason. The process ends when its last group has ended by itself. A group whose state or log is damaged starts
-//! again at once, and so repairs it. One that a full disk has stopped starts again when there is room.
+//! again at once, and so repairs it. After any other failure it starts again when the disk has room.
 
 use crate::declared::Declared;
 use crate::group::Running;
@@ -30,7 +30,7 @@ const RELEASE_POLL: Duration = Duration::from_millis(20);
 const RELEASE_POLLS: u32 = 100;
 /// The same for a repair, which is left to the next process if those tasks have not ended.
 const REPAIR_POLLS: u32 = 1500;
-/// Most repairs of a group in a row, each less than [`SOUND_AFTER`] after the last. At the next damage the group ends.
+/// Most repairs and other restarts of a group in a row, each less than [`SOUND_AFTER`] after the last. At the next failure the group ends.
 const REPAIRS_MAX: u32 = 3;
 const SOUND_AFTER: Duration = Duration::from_secs(3600);
 /// A disk with less room than one segment of a log counts as full. A group that waits for room looks at this interval.
@@ -91,37 +91,39 @@ impl Groups {
             self.routes.set(&volume, Err(format!("volume `{volume}` is starting on this node")));
             let (groups, turn) = (self.clone(), self.turn(&volume).await);
             tokio::spawn(async move {
-                let started = groups.launch_declared(&volume, true).await;
-                groups.started(&volume, started);
+                let started = groups.launch_declared(&volume, true, 0).await;
+                groups.started(&volume, started, 0);
                 drop(turn);
             });
         }
         let started = self.launch(first, 0).await;
-        self.started(&name, started);
+        self.started(&name, started, 0);
         Ok(())
     }
 
-    fn started(self: &Arc<Self>, volume: &str, result: Result<(), RunError>) {
+    fn started(self: &Arc<Self>, volume: &str, result: Result<(), RunError>, repairs: u32) {
         self.starting.fetch_sub(1, Ordering::SeqCst);
         if result.is_err() {
-            self.ended(volume, result);
+            self.ended(volume, result, repairs);
         }
     }
 
     /// Reports a group that has ended by itself or did not start, and ends the process if it was the last.
-    fn ended(self: &Arc<Self>, volume: &str, result: Result<(), RunError>) {
+    fn ended(self: &Arc<Self>, volume: &str, result: Result<(), RunError>, repairs: u32) {
         let why = result.as_ref().map_or_else(ToString::to_string, |_| "its cluster has taken this node out".to_owned());
-        let awaits_room = result.is_err() && self.is_disk_full();
+        // A disk that has room now may have been full a moment ago, and the error does not always say so.
+        let is_full = self.is_disk_full();
+        let starts_again = result.is_err() && (is_full || repairs < REPAIRS_MAX);
         if self.starting.load(Ordering::SeqCst) == 0 && self.running.locked().is_empty() {
             // If the queue is full, the process ends already.
             let _ = self.end.try_send(result);
         } else {
             tracing::error!(volume, %why, "a volume does not run on this node; the others go on");
-            if awaits_room {
-                tokio::spawn(self.clone().launch_with_room(volume.to_owned()));
+            if starts_again {
+                tokio::spawn(self.clone().launch_with_room(volume.to_owned(), repairs + u32::from(!is_full)));
             }
         }
-        let until = if awaits_room { "its disk has room again" } else { "the node is restarted" };
+        let until = if is_full { "its disk has room again" } else { "it or the node is restarted" };
         self.routes.set(volume, Err(format!("volume `{volume}` does not run on this node until {until}: {why}")));
     }
 
@@ -130,7 +132,7 @@ impl Groups {
     }
 
     /// Starts a group when the disk has room, unless it was started or deleted meanwhile.
-    fn launch_with_room(self: Arc<Self>, volume: String) -> BoxFuture<'static, ()> {
+    fn launch_with_room(self: Arc<Self>, volume: String, repairs: u32) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             tokio::time::sleep(ROOM_POLL).await;
             while self.is_disk_full() {
@@ -141,8 +143,8 @@ impl Groups {
             let is_wanted = self.routes.get(&volume).is_none() && directory.join(boot::IDENTITY).exists();
             if is_wanted && !self.is_stopping.load(Ordering::SeqCst) {
                 self.starting.fetch_add(1, Ordering::SeqCst);
-                let started = self.launch_declared(&volume, false).await;
-                self.started(&volume, started);
+                let started = self.launch_declared(&volume, false, repairs).await;
+                self.started(&volume, started, repairs);
             }
         })
     }
@@ -159,12 +161,12 @@ impl Groups {
         lock.lock_owned().await
     }
 
-    async fn launch_declared(self: &Arc<Self>, volume: &str, at_start: bool) -> Result<(), RunError> {
+    async fn launch_declared(self: &Arc<Self>, volume: &str, at_start: bool, repairs: u32) -> Result<(), RunError> {
         let Some(declared) = &self.declared else {
             return Err(RunError::Undeclared(format!("this node runs without a topology, so it cannot start volume `{volume}`")));
         };
         let config = declared.configure(volume, at_start).await.map_err(|error| RunError::Undeclared(error.to_string()))?;
-        self.launch(config, 0).await
+        self.launch(config, repairs).await
     }
 
     /// Starts a group that was just repaired so many times in a row.
@@ -211,7 +213,7 @@ impl Groups {
             }
             let result = running.stop(Some(why)).await;
             self.running.locked().remove(&volume);
-            self.ended(&volume, result);
+            self.ended(&volume, result, repairs);
         })
     }
 
@@ -229,7 +231,7 @@ impl Groups {
         }
         self.starting.fetch_sub(1, Ordering::SeqCst);
         if self.routes.get(&volume).is_none() {
-            self.ended(&volume, result);
+            self.ended(&volume, result, repairs);
         }
     }
 
@@ -263,7 +265,7 @@ impl Groups {
         if self.routes.get(&volume).is_some() {
             return Ok(());
         }
-        self.launch_declared(&volume, false).await.map_err(|error| error.to_string())?;
+        self.launch_declared(&volume, false, 0).await.map_err(|error| error.to_string())?;
         tracing::info!(%volume, "the node runs a further volume");
         Ok(())
     }
