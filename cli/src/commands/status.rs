@@ -28,7 +28,7 @@ pub struct Args {
 }
 
 pub const HELP: &str = "\
-The exit code is 1 when something is broken: a node or a bucket does not answer, a bucket refuses requests, writes, reads or copies fail, \
+The exit code is 1 when something is broken: a node or a bucket does not answer, a node has lost data and has no vote yet, a bucket refuses requests, writes, reads or copies fail, \
 blocks are damaged, nobody copies the blocks that a region lacks, a client that keeps changes back is lost, a part has stopped, a region has diverged, is frozen or fenced, a cluster has no leader, the primary does not serve, or there are two. \
 A region that is only late does not count, nor does a console that has stopped. With --check they do.";
 
@@ -73,5 +73,18 @@ pub async fn run(args: Args) -> Done {
 /// A mirror's other parts may only be waiting for the primary. The verdicts distinguish that from a stall.
 fn is_out(node: &NodeView) -> bool {
     node.role == NodeRole::Down
+        || node.trouble.is_some()
         || stopped(&node.parts).any(|(part, _)| matches!(part, Part::Disk | Part::Reconciler | Part::Dispatcher))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn law_28_a_node_that_answers_but_has_no_vote_is_out() {
+        let follower = NodeView { role: NodeRole::Follower, ..NodeView::default() };
+        assert!(!is_out(&follower));
+        assert!(is_out(&NodeView { trouble: Some("its directory was empty".to_owned()), ..follower }));
+    }
 }
