@@ -76,7 +76,7 @@ impl Healing {
             VotingState::Member => Ok(()),
             VotingState::Lost { why } => self.regain_vote(why).await,
             VotingState::Healing { why, until } if until.is_none() || !self.announced.load(Ordering::SeqCst) => {
-                let votes = self.ask(&self.others()).await;
+                let votes = self.ask(&self.possible_leaders()).await;
                 // A standby node that has started during an election has adopted a vote, but no leader refills a node that it does not list.
                 if self.consensus.members().is_empty() && learn_vote(&votes) == VoteInquiry::NeverVoted {
                     self.log.forget_failure()?;
@@ -141,6 +141,14 @@ impl Healing {
             return self.topology.iter().map(|address| (0, address.clone())).collect();
         }
         members.into_iter().map(|member| (member.id, member.address)).collect()
+    }
+
+    /// Returns the other members and the peers of the topology, because the lost entries may have changed the members.
+    fn possible_leaders(&self) -> Vec<(u64, String)> {
+        let mut all = self.others();
+        let further = Vec::from_iter(self.topology.iter().filter(|peer| all.iter().all(|(_, address)| address != *peer)));
+        all.extend(further.into_iter().map(|address| (0, address.clone())));
+        all
     }
 
     /// Stores the state before it takes effect: a node that restarts in between must not vote.

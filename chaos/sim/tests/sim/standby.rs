@@ -12,6 +12,12 @@ fn a_standby_node_takes_the_place_of_a_lost_voter_and_nothing_is_lost() {
     }
 }
 
+/// In this world the mirror's new voter leads, and another one then loses the entries that name it.
+#[test]
+fn law_24_a_node_that_has_lost_a_change_of_the_members_finds_its_leader() {
+    worlds::world(87, &Scenario::standby());
+}
+
 #[test]
 fn replay() {
     worlds::replay(&Scenario::standby());
