@@ -68,7 +68,7 @@ fn advanced(node: &Node, old: Option<Mark>) -> Option<Mark> {
         let (header, cluster) = (farshore_meta::header(kv)?, node.config.cluster);
         let own = Mark { rank: header.lineage.rank(), index: header.index, chain: Some(header.chain) };
         let continues = match &old {
-            Some(old) => old.rank <= own.rank && !contradicts(kv, cluster, old)?,
+            Some(old) => old.rank <= own.rank && !contradicts(kv, cluster, old, Evidence::Witness)?,
             None => true,
         };
         Ok((continues && farshore_primary::role(kv, cluster)? == Role::Primary).then_some(own))

@@ -76,14 +76,16 @@ impl Evidence {
 
 /// Whether `own` is the primary, and the mark names an entry that this cluster has made itself and no longer has. A node that is behind its
 /// cluster gets `true` as well, so only [`crate::Node::check_mark`] acts on it.
-pub fn contradicts(kv: &dyn KvRead, own: ClusterId, mark: &Mark) -> Result<bool, StorageError> {
+pub fn contradicts(kv: &dyn KvRead, own: ClusterId, mark: &Mark, evidence: Evidence) -> Result<bool, StorageError> {
     let header = farshore_meta::header(kv)?;
     let rank = header.lineage.rank();
     if mark.rank.epoch.cluster != own || mark.rank < rank || crate::role(kv, own)? != Role::Primary {
         return Ok(false);
     }
     let differs = chain_at(kv, mark.index)?.zip(mark.chain).is_some_and(|(ours, theirs)| ours != theirs);
-    Ok(mark.rank > rank || mark.index > header.index || differs)
+    // A zone names a cut, without its chain. A second history soon passes that index, but begins no cut before the zone is heard (law 42).
+    let last = if evidence == Evidence::Zone { header.zones.unwrap_or_default().entered.cut.index } else { header.index };
+    Ok(mark.rank > rank || mark.index > last || differs)
 }
 
 /// The evidence on which this cluster has halted, until a newer epoch begins.

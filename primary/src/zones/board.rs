@@ -65,6 +65,13 @@ impl Board {
         self.entered.get(&zone).copied().unwrap_or_default()
     }
 
+    /// Whether each of so many zones has reported to this leader, and none a later cut of this epoch than the open one. Until then zone 0 may
+    /// run on an older copy of its disks, and a new cut would hide that.
+    pub fn confirms(&self, open: Cut, count: u16) -> bool {
+        let is_known = |entered: &Cut| entered.rank != open.rank || *entered <= open;
+        (1..count).all(|zone| self.entered.get(&ZoneId(zone)).is_some_and(is_known))
+    }
+
     pub fn last(&self, zone: ZoneId) -> Option<&Report> {
         self.reports.get(&zone).map(|(_, report)| report)
     }
@@ -191,6 +198,15 @@ mod tests {
     fn law_42_recoverable_is_a_cut_at_which_every_zone_has_its_blocks() {
         assert_eq!(recoverable(&mut Board::default(), &[&[3, 5, 9], &[3, 4, 7]]), Some(3));
         assert_eq!(recoverable(&mut Board::default(), &[&[9]]), Some(1), "a zone that never reported is empty at its birth");
+    }
+
+    #[test]
+    fn law_42_the_open_cut_is_confirmed_only_by_all_zones() {
+        let mut board = Board::default();
+        for (zone, entered, is_confirmed) in [(1, 5, false), (2, 3, true), (2, 8, false), (2, 5, false)] {
+            board.take(Report { zone: ZoneId(zone), entered: cut(entered), ..Report::default() }, 0);
+            assert_eq!(board.confirms(cut(5), 3), is_confirmed, "zone {zone} has entered cut {entered}");
+        }
     }
 
     #[test]

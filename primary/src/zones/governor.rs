@@ -114,9 +114,10 @@ impl Governor {
             node.shared_log.submit_after(header, body).await?.await?;
             zones.wake.notify_one();
         }
+        let is_confirmed = zones.lock().board.confirms(open, header.zone_count());
         match header.is_at_boundary() {
             true if is_changed => node.mark_changed().await,
-            false if node.host.boot_us() >= self.cut_us + CUT_US => self.begin_cut(node, header).await,
+            false if is_confirmed && node.host.boot_us() >= self.cut_us + CUT_US => self.begin_cut(node, header).await,
             _ => Ok(()),
         }
     }

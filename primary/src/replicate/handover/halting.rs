@@ -12,8 +12,9 @@ impl Node {
     /// this call: a leader that is confirmed afterwards has every entry that was committed by then.
     pub async fn check_mark(&self, mark: Mark, evidence: Evidence) -> Result<bool, ProposeError> {
         let contradicted = || {
-            self.state
-                .read(|kv| Ok(contradicts(kv, self.config.cluster, &mark)?.then_some(farshore_meta::header(kv)?.lineage.rank())))
+            self.state.read(|kv| {
+                Ok(contradicts(kv, self.config.cluster, &mark, evidence)?.then_some(farshore_meta::header(kv)?.lineage.rank()))
+            })
         };
         if contradicted()?.is_none() {
             return Ok(false);
