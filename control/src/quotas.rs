@@ -2,7 +2,7 @@
 
 use crate::zones::anchors::{are_announced, exchange_usage, is_announced, quota_directories};
 use crate::zones::paths::{PathNames, Primary};
-use crate::{Deployment, Error, connect};
+use crate::{Deployment, Error, connect, volume_error};
 use farshore_client::internal::paths::{Links, Walk};
 use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
@@ -187,6 +187,32 @@ impl Deployment {
         // Only the quota's own zone lists it, also in a manifest, so that one must have the change.
         is_announced(&zones, home, Ino::ROOT).await?;
         Ok(quota)
+    }
+
+    /// A quota of a user or a group that has no room for a copy of this tree, whose totals are `size`. Reads the tree only if that may be so.
+    pub(crate) async fn owner_without_room(
+        &self,
+        client: &Volume,
+        top: &Attr,
+        size: Summary,
+    ) -> Result<Option<QuotaView>, Error> {
+        let exceeds = |quota: &QuotaView, added: Summary| {
+            let is_over =
+                |used: u64, added: u64, max: Option<u64>| added > 0 && max.is_some_and(|max| used.saturating_add(added) > max);
+            is_over(quota.used_bytes, added.bytes, quota.max_bytes) || is_over(quota.used_inodes, added.inodes, quota.max_inodes)
+        };
+        let quotas = self.zones().await?[0].quota_list().await?.quotas.into_iter();
+        let tight = quotas.filter(|quota| matches!(&*quota.kind, "user" | "group") && exceeds(quota, size.with(top)));
+        let mut tight = Vec::from_iter(tight.map(|quota| (quota, Summary::EMPTY)));
+        let mut add = |attr: &Attr| {
+            let owns = |quota: &QuotaView| quota.is_of(QuotaTarget::User(attr.uid)) || quota.is_of(QuotaTarget::Group(attr.gid));
+            tight.iter_mut().filter(|(quota, _)| owns(quota)).for_each(|(_, added)| *added = added.with(attr));
+            !tight.is_empty()
+        };
+        if add(top) && top.kind == NodeKind::Directory {
+            walk(client, top.ino, |attr| _ = add(attr)).await.map_err(|error| volume_error("the tree", &error))?;
+        }
+        Ok(tight.into_iter().find(|(quota, added)| exceeds(quota, *added)).map(|(quota, _)| quota))
     }
 
     /// The quotas of this zone, with their paths within it.
@@ -376,19 +402,24 @@ pub async fn summary(volume: &Volume, top: &Attr) -> Result<Summary, FsError> {
     }
     match volume.usage(top.ino).await?.tree {
         Some(Amount { bytes, inodes }) => Ok(Summary { bytes, inodes, files: None, directories: None, is_walked: false }),
-        None => walk(volume, top.ino).await,
+        None => {
+            let mut total = Summary { is_walked: true, ..Summary::EMPTY };
+            walk(volume, top.ino, |attr| total = total.with(attr)).await?;
+            Ok(total)
+        }
     }
 }
 
-async fn walk(volume: &Volume, top: Ino) -> Result<Summary, FsError> {
-    let (mut total, mut tree) = (Summary { is_walked: true, ..Summary::EMPTY }, volume.tree(top, Vec::new()));
+/// Visits all that lies below a directory.
+async fn walk(volume: &Volume, top: Ino, mut visit: impl FnMut(&Attr)) -> Result<(), FsError> {
+    let mut tree = volume.tree(top, Vec::new());
     while let Some((path, found)) = tree.next().await {
         match found {
             // It was removed since its parent was listed.
             Err(error) if !path.is_empty() && error.is(farshore_types::ErrorKind::Stale) => {}
             Ok(_) if path.is_empty() => {}
-            found => total = total.with(&found?),
+            found => visit(&found?),
         }
     }
-    Ok(total)
+    Ok(())
 }

@@ -118,11 +118,19 @@ impl Restorer<'_> {
     async fn preview(&self, place: Place<'_>, is_taken: bool) -> Result<Summary, Error> {
         let Restorer { deployment, client, source, .. } = *self;
         let (failed, Place { parent, name, path }) = (|error| volume_error(place.path, &error), place);
-        let size = summary(client, &client.getattr(source).await.map_err(failed)?).await.map_err(failed)?;
+        let top = client.getattr(source).await.map_err(failed)?;
+        let size = summary(client, &top).await.map_err(failed)?;
         let UsageView { space, inodes, .. } = client.usage(parent).await.map_err(failed)?;
-        if space.is_some_and(|space| space.free() < size.bytes) || inodes.is_some_and(|inodes| inodes.free() < size.inodes) {
+        let full = match space.is_some_and(|it| it.free() < size.bytes) || inodes.is_some_and(|it| it.free() < size.inodes) {
+            true => Some(format!("a quota above {path} has less room")),
+            false => {
+                let owner = deployment.owner_without_room(client, &top, size).await?;
+                owner.map(|quota| format!("the quota of {} has no room for its part", quota.subject()))
+            }
+        };
+        if let Some(full) = full {
             let (bytes, inodes) = (crate::text::bytes(size.bytes), counted(size.inodes, "inode"));
-            let what = format!("the copy of {} needs {bytes} and {inodes}, and a quota above {path} has less room", self.shown);
+            let what = format!("the copy of {} needs {bytes} and {inodes}, and {full}", self.shown);
             return Err(Error::refused(what, "see `farshore quota list`; raise that quota, or remove files"));
         }
         let (anchors, mut staying, mut replaced) = (deployment.anchors().await?, BTreeSet::new(), None);

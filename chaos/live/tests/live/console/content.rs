@@ -208,6 +208,7 @@ fn the_plan_of_a_restore_names_what_it_detaches_and_where_it_lacks_room() {
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     let run = |line: &str| world.operate(PRIMARY, line).done().text();
     fs::create_dir_all(mount.join("team/kept")).and_then(|()| fs::write(mount.join("team/kept/file"), [7; 40 << 10])).unwrap();
+    std::os::unix::fs::chown(mount.join("team/kept/file"), Some(1000), Some(2000)).unwrap();
     run("snapshot create demo before");
     fs::remove_file(mount.join("team/kept/file")).and_then(|()| fs::create_dir(mount.join("team/new"))).unwrap();
     run("token create demo --read-write --subdir /team/new --expires never --out new.token");
@@ -221,6 +222,10 @@ fn the_plan_of_a_restore_names_what_it_detaches_and_where_it_lacks_room() {
         ("demo:/ --inodes 1M", &["of /team/new stays with", "44.0 KiB in 2 inodes", "nothing has changed"]),
         ("demo:/team/kept --capacity 8KiB", &["do not fit the quota of /team/kept", "failed"]),
         ("demo:/team/kept --capacity 1MiB", &["nothing has changed"]),
+        ("demo --uid 1000 --capacity 36KiB", &["the quota of user 1000 has no room", "failed"]),
+        ("demo --uid 1000 --capacity 1MiB", &["nothing has changed"]),
+        ("demo --gid 2000 --capacity 8KiB", &["the quota of group 2000 has no room", "failed"]),
+        ("demo --gid 2000 --capacity 1MiB --inodes 2", &["nothing has changed"]),
     ] {
         run(&format!("quota set {quota}"));
         page.activate("Show the plan");
