@@ -76,7 +76,7 @@ impl Executor<'_> {
                         self.deployment.context.note(&format!("{name} does not answer, and takes the settings when it starts"));
                     }
                     let running = Vec::from_iter(running.into_iter().map(|(member, _)| member));
-                    crate::enrollment::restart::check_alone(&self.deployment).await?;
+                    crate::enrollment::exclusion::check_alone(&self.deployment, None).await?;
                     for member in &running {
                         task.set_message(&member.node.name);
                         restart::restart(&self.deployment, *member).await?;

@@ -9,6 +9,7 @@
 //! destroying            present once the last volume is being destroyed
 //! lock                  held by `up` and `down` while they work
 //! apply.lock            held while the deployment is changed to follow its topology
+//! action-[VOLUME].lock  held while the console carries out an action on that volume, or on all, that excludes others
 //! converting            present while `upgrade` replaces the files of release 7dc3be6
 //! exported-UUID         the lost files of a volume that were exported on this machine
 //! pids/NAME.json        a process: its pid and when it started
@@ -45,6 +46,7 @@ pub struct Directory {
 }
 
 const CHANGE_LOCK: &str = "apply.lock";
+const ACTION_LOCK: &str = "action-";
 
 /// Holds the lock until dropped.
 #[derive(Debug)]
@@ -213,9 +215,20 @@ impl Directory {
         self.take(CHANGE_LOCK, "`farshore apply`, `node restart` or similar change")
     }
 
-    /// Whether any process has that lock.
-    pub(crate) fn is_locked_for_change(&self) -> bool {
-        File::open(self.root.join(CHANGE_LOCK)).is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    /// Takes the lock for a console's action on this volume, or on all, without waiting.
+    pub(crate) fn lock_for_action(&self, volume: Option<&str>) -> Result<DirectoryLock, Error> {
+        self.take(&format!("{ACTION_LOCK}{}.lock", volume.unwrap_or_default()), "console")
+    }
+
+    /// The volumes for which any process has one of these two locks. `None` stands for all.
+    pub(crate) fn changes(&self) -> Vec<Option<String>> {
+        let change = |entry: fs::DirEntry| {
+            let name = entry.file_name().into_string().ok()?;
+            let volume = if name == CHANGE_LOCK { "" } else { name.strip_prefix(ACTION_LOCK)?.strip_suffix(".lock")? };
+            let is_held = matches!(File::open(entry.path()).ok()?.try_lock_shared(), Err(TryLockError::WouldBlock));
+            is_held.then(|| Some(volume.to_owned()).filter(|volume| !volume.is_empty()))
+        };
+        fs::read_dir(&self.root).into_iter().flatten().flatten().filter_map(change).collect()
     }
 
     fn take(&self, lock: &str, holder: &str) -> Result<DirectoryLock, Error> {

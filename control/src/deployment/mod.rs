@@ -14,6 +14,7 @@ pub mod storage;
 pub mod tls;
 
 pub use dir::Directory;
+pub(crate) use dir::DirectoryLock;
 pub use edit::rewritten;
 pub use farshore_client::internal::connecting::{HintFile, SCHEME};
 pub use location::Location;

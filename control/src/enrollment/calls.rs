@@ -35,8 +35,8 @@ pub(super) enum HostCall {
     Authority,
     /// The number of the node's present run. The node restarts if that is `run`, so a repetition restarts nothing.
     Restart { run: Option<u64> },
-    /// Whether a command or the console of this host changes the deployment now.
-    IsChanging,
+    /// The volumes that a command or the console of this host changes now. `None` among them stands for the whole deployment.
+    Changes,
 }
 
 impl HostCall {

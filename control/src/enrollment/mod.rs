@@ -7,6 +7,7 @@
 mod authority;
 mod calls;
 pub(crate) mod declaration;
+pub(crate) mod exclusion;
 mod host;
 mod invitation;
 mod join;

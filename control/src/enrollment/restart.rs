@@ -3,29 +3,11 @@
 use super::calls::{DEADLINE, HostCall};
 use crate::{Deployment, Error};
 use farshore_types::topology::NodeSpec;
-use futures::future::join_all;
 use std::time::Duration;
 
 /// How long a node may take to stop, and to answer again. It may have to rebuild its state.
 const BACK_WITHIN: Duration = Duration::from_secs(600);
 const POLL_EVERY: Duration = Duration::from_millis(200);
-
-/// Refuses while another host changes the deployment. The caller has its own host's lock for a change, so of two hosts that begin together
-/// at least one finds the other.
-pub(crate) async fn check_alone(deployment: &Deployment) -> Result<(), Error> {
-    let (own, client, call) = (deployment.host()?.node, deployment.admin(DEADLINE)?, HostCall::IsChanging);
-    let others = Vec::from_iter(
-        deployment.topology.members().filter(|it| it.node.name != own).map(|it| (&it.node.name, it.node.address())),
-    );
-    let answers = join_all(Vec::from_iter(others.iter().map(|(_, address)| call.send::<bool>(&client, address)))).await;
-    match others.iter().zip(answers).find(|(_, answer)| *answer == Ok(true)) {
-        Some(((name, _), _)) => {
-            let what = format!("a restart or another change of the deployment runs on the host of {name}");
-            Err(Error::failed(what, "wait until it has ended, and repeat the command"))
-        }
-        None => Ok(()),
-    }
-}
 
 /// The number of the node's present run. Fails at once for a node that does not answer, which only its own host can start.
 pub(crate) async fn present_run(deployment: &Deployment, node: &NodeSpec) -> Result<u64, Error> {

@@ -130,7 +130,7 @@ impl HostService {
                 }
                 Ok(json!(self.run))
             }
-            HostCall::IsChanging => Ok(json!(self.dir.is_locked_for_change())),
+            HostCall::Changes => Ok(json!(self.dir.changes())),
             HostCall::Invitations => Ok(json!(self.register()?.views(now_us))),
             HostCall::Bucket { id } => Ok(json!(self.register()?.get(&id).and_then(|entry| self.bucket_of(&host, entry)))),
             HostCall::Invite { node, region, bucket, seconds } => self.change(|register| {

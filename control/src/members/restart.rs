@@ -57,7 +57,7 @@ impl Deployment {
         // Two runs would each stop a node, and could take a cluster's majority.
         let _lock = self.dir.lock_for_change()?;
         if has_hosts {
-            remote::check_alone(self).await?;
+            crate::enrollment::exclusion::check_alone(self, None).await?;
         }
         let members: Vec<NodeInRegion<'_>> = match names {
             Some(names) => names.iter().map(|name| self.node(name)).collect::<Result<_, _>>()?,

@@ -162,6 +162,38 @@ fn any_host_restarts_all_nodes_which_keep_their_states_and_take_new_settings() {
     }
 }
 
+/// Asks this host's console for the action in its argument, and prints the job when it has ended.
+const ACT: &str = r#"
+api() { sed -n 's/^token = "\(.*\)"$/Authorization: Bearer \1/p' op.token | curl -fsS --noproxy '*' -H @- "$@"; }
+id=$(api --json "$1" http://127.0.0.1:7400/api/v1/actions | tr -dc 0-9)
+until api "http://127.0.0.1:7400/api/v1/actions/$id" | grep -v '"exit":null'; do sleep 0.1; done
+"#;
+
+#[test]
+fn the_consoles_of_two_regions_run_no_actions_together_that_conflict() {
+    let machines = start();
+    machines.run("va1", &(buckets(&machines.hosts) + &pages::blocks(README, "first hour")));
+    let dry_run = r#"sh -e act '{"action": "dry_run", "verb": "switchover", "region": "europe"}'"#;
+    machines.run("eu1", &format!("farshore token create files --operator --out op.token; cat >act <<'END'{ACT}END"));
+    soon(&machines, "eu1", &format!("{dry_run} | grep '\"exit\":0'"));
+    let switchover = r#"sh -e act '{"action": "switchover", "region": "europe"}'"#;
+    let beside = |lock: &str, script: &str| {
+        machines.run("eu1", &format!("cat >script <<'END'\n{script}\nEND"));
+        machines.run("va2", &format!("flock /var/lib/farshore/{lock} ssh eu1 sh script 2>&1 || true"))
+    };
+    for (lock, script, words) in [
+        ("apply.lock", switchover, "a restart or another change of the deployment runs on the host of main-2"),
+        ("action-files.lock", switchover, "the losses of files runs on the host of main-2"),
+        ("action-files.lock", "farshore node restart --all", "the losses of files runs on the host of main-2"),
+    ] {
+        let said = beside(lock, script);
+        assert!(said.contains(words), "{lock}, {script}: {said}");
+    }
+    let said = beside("action-other.lock", switchover);
+    assert!(said.contains(r#""exit":0"#), "the handovers of different volumes run together: {said}");
+    machines.run("eu1", "cd /var/lib/farshore && test -e action-files.lock && flock --nonblock action-files.lock true");
+}
+
 #[test]
 fn the_first_region_is_lost_with_its_bucket_and_is_rebuilt_by_the_runbook() {
     let machines = start();

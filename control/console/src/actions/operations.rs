@@ -66,6 +66,8 @@ fn write(output: &Output, text: &str) {
 impl Request<'_> {
     /// Returns the text of the outcome.
     async fn perform(&self, action: Action) -> Result<String, Error> {
+        let volume = (!action.is_about_deployment()).then_some(self.volume);
+        let _lock = if action.is_exclusive() { self.location.running()?.begin_exclusive_action(volume).await? } else { None };
         let terms = |length: &str, reason: String| Terms::parse(Some(length), reason, USER.to_owned());
         match action {
             Action::Pause { region, length, reason } => self.steer(&region, Steering::Pause(terms(&length, reason)?)).await,
