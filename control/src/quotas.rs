@@ -2,7 +2,7 @@
 
 use crate::zones::anchors::{are_announced, exchange_usage, is_announced, quota_directories};
 use crate::zones::paths::{PathNames, Primary};
-use crate::{Deployment, Error, connect, volume_error};
+use crate::{Deployment, Error, connect};
 use farshore_client::internal::paths::{Links, Walk};
 use farshore_client::{FsError, Volume};
 use farshore_macros::boxed;
@@ -189,32 +189,6 @@ impl Deployment {
         Ok(quota)
     }
 
-    /// A quota of a user or a group that has no room for a copy of this tree, whose totals are `size`. Reads the tree only if that may be so.
-    pub(crate) async fn owner_without_room(
-        &self,
-        client: &Volume,
-        top: &Attr,
-        size: Summary,
-    ) -> Result<Option<QuotaView>, Error> {
-        let exceeds = |quota: &QuotaView, added: Summary| {
-            let is_over =
-                |used: u64, added: u64, max: Option<u64>| added > 0 && max.is_some_and(|max| used.saturating_add(added) > max);
-            is_over(quota.used_bytes, added.bytes, quota.max_bytes) || is_over(quota.used_inodes, added.inodes, quota.max_inodes)
-        };
-        let quotas = self.zones().await?[0].quota_list().await?.quotas.into_iter();
-        let tight = quotas.filter(|quota| matches!(&*quota.kind, "user" | "group") && exceeds(quota, size.with(top)));
-        let mut tight = Vec::from_iter(tight.map(|quota| (quota, Summary::EMPTY)));
-        let mut add = |attr: &Attr| {
-            let owns = |quota: &QuotaView| quota.is_of(QuotaTarget::User(attr.uid)) || quota.is_of(QuotaTarget::Group(attr.gid));
-            tight.iter_mut().filter(|(quota, _)| owns(quota)).for_each(|(_, added)| *added = added.with(attr));
-            !tight.is_empty()
-        };
-        if add(top) && top.kind == NodeKind::Directory {
-            walk(client, top.ino, |attr| _ = add(attr)).await.map_err(|error| volume_error("the tree", &error))?;
-        }
-        Ok(tight.into_iter().find(|(quota, added)| exceeds(quota, *added)).map(|(quota, _)| quota))
-    }
-
     /// The quotas of this zone, with their paths within it.
     async fn quota_list(&self) -> Result<QuotaList, Error> {
         Ok(self.call_primary(&AdminCall::Quotas).await?.try_into()?)
@@ -378,9 +352,9 @@ pub struct Summary {
 }
 
 impl Summary {
-    const EMPTY: Summary = Summary { bytes: 0, inodes: 0, files: Some(0), directories: Some(0), is_walked: false };
+    pub(crate) const EMPTY: Summary = Summary { bytes: 0, inodes: 0, files: Some(0), directories: Some(0), is_walked: false };
 
-    fn with(self, attr: &Attr) -> Summary {
+    pub(crate) fn with(self, attr: &Attr) -> Summary {
         let amount = Amount::of_inode(if attr.kind == NodeKind::File { attr.size } else { 0 });
         let count = |count: Option<u64>, kind: NodeKind| count.map(|count| count + u64::from(attr.kind == kind));
         Summary {
@@ -411,7 +385,7 @@ pub async fn summary(volume: &Volume, top: &Attr) -> Result<Summary, FsError> {
 }
 
 /// Visits all that lies below a directory.
-async fn walk(volume: &Volume, top: Ino, mut visit: impl FnMut(&Attr)) -> Result<(), FsError> {
+pub(crate) async fn walk(volume: &Volume, top: Ino, mut visit: impl FnMut(&Attr)) -> Result<(), FsError> {
     let mut tree = volume.tree(top, Vec::new());
     while let Some((path, found)) = tree.next().await {
         match found {

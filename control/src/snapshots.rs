@@ -10,6 +10,7 @@ mod notes;
 mod placement;
 mod renames;
 mod restore;
+mod room;
 mod unfinished;
 mod zones;
 

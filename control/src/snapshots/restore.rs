@@ -5,6 +5,7 @@ use super::in_place::Trees;
 use super::interruption::Interruption;
 use super::notes::read_for_note;
 use super::placement::{Placement, Record};
+use super::room::full_quota;
 use super::zones::{Gathering, anchored_trees};
 use super::{SnapshotRestore, SnapshotRestored, catalog, in_place, names_of, now};
 use crate::anchors::Anchor;
@@ -15,7 +16,6 @@ use crate::{Deployment, Error, volume_error};
 use farshore_client::internal::paths::Walk;
 use farshore_client::{FsError, Volume};
 use farshore_types::name::printable;
-use farshore_types::quota::UsageView;
 use farshore_types::snapshot::{SnapshotState, TreeSnapshot, timed_name};
 use farshore_types::{Cloner, ErrorKind, Ino, MAX_NAME, NodeKind, RenameMode, counted};
 use std::collections::BTreeSet;
@@ -120,17 +120,15 @@ impl Restorer<'_> {
         let (failed, Place { parent, name, path }) = (|error| volume_error(place.path, &error), place);
         let top = client.getattr(source).await.map_err(failed)?;
         let size = summary(client, &top).await.map_err(failed)?;
-        let UsageView { space, inodes, .. } = client.usage(parent).await.map_err(failed)?;
-        let full = match space.is_some_and(|it| it.free() < size.bytes) || inodes.is_some_and(|it| it.free() < size.inodes) {
-            true => Some(format!("a quota above {path} has less room")),
-            false => {
-                let owner = deployment.owner_without_room(client, &top, size).await?;
-                owner.map(|quota| format!("the quota of {} has no room for its part", quota.subject()))
-            }
-        };
-        if let Some(full) = full {
+        let trail = client.walk(Ino::ROOT, &path.as_bytes()[..path.len() - name.len()], Walk::default()).await;
+        let (way, quotas) = (trail.directories().map_err(failed)?, deployment.quotas(None).await?.quotas);
+        if let Some(full) = full_quota(client, quotas, (&top, size), &way).await.map_err(failed)? {
             let (bytes, inodes) = (crate::text::bytes(size.bytes), counted(size.inodes, "inode"));
-            let what = format!("the copy of {} needs {bytes} and {inodes}, and {full}", self.shown);
+            let what = format!(
+                "the copy of {} needs {bytes} and {inodes}, and this quota lacks room for it: {}",
+                self.shown,
+                full.subject()
+            );
             return Err(Error::refused(what, "see `farshore quota list`; raise that quota, or remove files"));
         }
         let (anchors, mut staying, mut replaced) = (deployment.anchors().await?, BTreeSet::new(), None);

@@ -1,11 +1,14 @@
 //! An operator works on tokens, quotas, snapshots and the trash in the browser. Each action shows its plan first, and is audited.
 
 use super::looks::{ARE_CELLS_WHOLE, assert_readable};
+use super::scripts::Api;
 use super::{ONE, browser, go, log_in};
 use farshore_live::browser::Browser;
 use farshore_live::world::{PRIMARY, SOON};
-use farshore_live::{MountSpec, World, topology, wait_for};
+use farshore_live::{MountSpec, World, process, topology, wait_for};
+use serde_json::json;
 use std::fs;
+use std::process::Command;
 
 /// Markup, a command for a shell, and a long word.
 const NAME: &str =
@@ -218,13 +221,13 @@ fn the_plan_of_a_restore_names_what_it_detaches_and_where_it_lacks_room() {
     page.activate("Restore /team");
     page.evaluate("document.querySelector('dialog [name=replace]').click()");
     for (quota, words) in [
-        ("demo:/ --inodes 5", &["a quota above /team has less room", "failed"][..]),
+        ("demo:/ --inodes 5", &["lacks room for it: volume", "failed"][..]),
         ("demo:/ --inodes 1M", &["of /team/new stays with", "44.0 KiB in 2 inodes", "nothing has changed"]),
         ("demo:/team/kept --capacity 8KiB", &["do not fit the quota of /team/kept", "failed"]),
         ("demo:/team/kept --capacity 1MiB", &["nothing has changed"]),
-        ("demo --uid 1000 --capacity 36KiB", &["the quota of user 1000 has no room", "failed"]),
+        ("demo --uid 1000 --capacity 36KiB", &["lacks room for it: user 1000", "failed"]),
         ("demo --uid 1000 --capacity 1MiB", &["nothing has changed"]),
-        ("demo --gid 2000 --capacity 8KiB", &["the quota of group 2000 has no room", "failed"]),
+        ("demo --gid 2000 --capacity 8KiB", &["lacks room for it: group 2000", "failed"]),
         ("demo --gid 2000 --capacity 1MiB --inodes 2", &["nothing has changed"]),
     ] {
         run(&format!("quota set {quota}"));
@@ -235,4 +238,37 @@ fn the_plan_of_a_restore_names_what_it_detaches_and_where_it_lacks_room() {
     assert_eq!(run("ls demo:/").matches("team").count(), 1, "a plan makes no copy");
     confirm(&mut page);
     page.shows("dialog", &["of /team/new stays with"]);
+}
+
+#[test]
+fn the_plan_of_a_restore_agrees_with_the_restore_at_the_limit_of_each_quota() {
+    let world = World::start(ONE);
+    let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
+    let run = |line: &str| world.operate(PRIMARY, line).done();
+    let script = "mkdir -p tree to/shared; echo >tree/file; ln tree/file tree/link; chown -R 1000:1000 tree; chgrp 2000 to/shared; chmod g+s to/shared";
+    process::succeed(Command::new("sh").args(["-ec", script]).current_dir(mount.join("")), SOON);
+    run("snapshot create demo before");
+    let console = Api::with_token(&world, "--operator");
+    // The copy has two inodes with three names. It grows in a hidden directory of root, in the group of its destination.
+    for (at, (quota, needed)) in
+        [("demo --uid 1000", 2), ("demo --uid 0", 1), ("demo --gid 2000", 1), ("demo:/", 3), ("demo:/to", 3)]
+            .into_iter()
+            .enumerate()
+    {
+        let used = run(&format!("quota set {quota} --inodes 1M --json")).json()["used_inodes"].as_u64().unwrap();
+        for (room, fits) in [(needed - 1, false), (needed, true)] {
+            run(&format!("quota set {quota} --inodes {}", used + room));
+            let to = format!("/to/shared/{at}");
+            let plan = console
+                .act(json!({ "action": "restore_snapshot", "name": "before", "path": "/tree", "to": to, "dry_run": true }));
+            let restored = world.operate(PRIMARY, &format!("snapshot restore demo before --path /tree --to {to}"));
+            assert_eq!(
+                (plan["exit"] == 0, restored.status.success()),
+                (fits, fits),
+                "{quota}, {room}: {plan} {}",
+                restored.stderr
+            );
+        }
+        run(&format!("quota set {quota} --inodes 1M"));
+    }
 }

@@ -36,6 +36,15 @@ impl Api {
         (answer[9..12].parse().unwrap(), answer.split_once("\r\n\r\n").unwrap().1.to_owned())
     }
 
+    /// Carries out an action, and returns its job when that has ended.
+    pub fn act(&self, action: Value) -> Value {
+        let answer = |request: &str, body: &str| serde_json::from_str::<Value>(&self.send(request, body).1).ok();
+        let id = wait_for("the console to begin", SOON, || answer(ACT, &action.to_string())?["id"].as_u64());
+        wait_for("the action to end", SOON, || {
+            answer(&format!("GET /api/v1/actions/{id}"), "").filter(|job| job["exit"].is_i64())
+        })
+    }
+
     /// The status of the answer, once the console has one.
     fn status(&self, request: &str) -> u16 {
         let body = if request == ACT { PAUSE } else { "" };
