@@ -24,7 +24,7 @@ pub enum Step {
     /// Holds back all messages of the group's leader.
     PauseLeader(Group),
     TransferLead(Group),
-    /// The leader loses its peers, and this zone of its cluster reaches only that leader.
+    /// The oldest node that believes to lead loses its peers, and this zone of its cluster reaches only that node.
     Depose(Group, u16),
     /// The group does not reach the other zones of its cluster.
     Detach(Group),

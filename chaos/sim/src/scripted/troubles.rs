@@ -116,7 +116,9 @@ impl World {
     }
 
     fn depose(&self, group: Group, loyal: Group) {
-        let leader = nodes::leader(&self.common.net, group);
+        let net = &self.common.net;
+        let progress = net.places(group).into_iter().filter_map(|at| Some((at, net.life(at)?.node.consensus.progress())));
+        let leader = progress.filter(|(_, it)| it.leads).min_by_key(|(_, it)| it.vote.leader_id.term).map(|(at, _)| at);
         let peers = self.links(group, |other| other == group).into_iter().filter(|(own, _)| Some(*own) == leader);
         let rivals =
             self.links(group, |other| other == loyal && other != group).into_iter().filter(|(own, _)| Some(*own) != leader);

@@ -35,8 +35,9 @@ impl Script {
 
     fn of_cuts(seed: u64) -> Vec<Script> {
         let [us, eu] = [US, EU].map(|cluster| [0, 1, 2].map(|zone| group(cluster, zone)));
-        // The two writes come after the new leader has begun a cut, and before the lease of zone 1 ends.
-        let deposition = [Depose(us[0], 1), Wait(2100), Write(US, 2), Write(US, 1), Heal, KillLeader(us[2]), Wait(1500)];
+        // The new leader begins cuts only when zone 1 has reported to it too. That zone then returns to the old one, before its lease ends.
+        let deposition = [Depose(us[0], 0), Wait(5000), Depose(us[0], 1), Write(US, 0), Wait(400)];
+        let writes = [Write(US, 2), Write(US, 1), Heal, KillLeader(us[2]), Wait(1500)];
         let locked = seed as u16 % 2;
         let eviction = [SlowDisks(group(US, locked + 1), 900), Wait(500), Evict, Wait(800), Heal, Wait(600)];
         vec![
@@ -46,7 +47,7 @@ impl Script {
                 ..scene(
                     "deposed_leader",
                     &[],
-                    &[&[Write(US, 2), Write(US, 1), Wait(600), Write(US, 0), Wait(30), Write(US, 1)], &deposition],
+                    &[&[Write(US, 2), Write(US, 1), Wait(600), Write(US, 0), Wait(30), Write(US, 1)], &deposition, &writes],
                 )
                 .replicated(US)
             },
