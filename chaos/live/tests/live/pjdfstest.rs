@@ -18,7 +18,8 @@ const SKIPPED: (&str, &str) = ("link::link_count_max", "skipped Cannot get value
 const REMOUNTING: &str = "erofs";
 /// Stands in for mount(8), so that a remount does not depend on the mount helpers that the machine has.
 const MOUNT: &str = "#!/bin/sh\nexec /bin/mount --internal-only \"$@\"\n";
-const WITHIN: Duration = Duration::from_secs(240);
+/// Beside moves the suite takes minutes of a processor, which it shares with other scenarios.
+const WITHIN: Duration = Duration::from_secs(900);
 
 /// It turns on every feature that Linux has. The suite acts as two users, and takes two that every system has.
 fn configuration(allow_remount: bool) -> String {
@@ -85,7 +86,8 @@ fn pjdfstest(world: &World, mount: &Mount, pattern: &str) -> BTreeMap<String, St
 }
 
 fn passes(world: &World) -> Mount {
-    let mount = world.mount(MountSpec { name: "a", flags: &["--allow-other", "-o", "suid,dev"], ..MountSpec::default() });
+    let flags = &["--allow-other", "-o", "suid,dev"];
+    let mount = world.mount(MountSpec { name: "a", flags, within: Some(WITHIN), ..MountSpec::default() });
     let mut results = pjdfstest(world, &mount, "");
     results.extend(pjdfstest(world, &mount, REMOUNTING));
     assert_eq!(results.len(), CASES);
