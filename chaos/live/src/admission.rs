@@ -14,19 +14,21 @@ use std::time::Duration;
 const OBSERVED: Duration = Duration::from_millis(700);
 /// The processors have time to spare if they were free for one part in so many.
 const SPARE_PARTS: u64 = 6;
-/// Most scenarios at once for each processor. In a container, `/proc/stat` may show the spare time of processors that it cannot use.
+/// Most worlds at once for each processor. In a container, `/proc/stat` may show the spare time of processors that it cannot use.
 const RUNNING_MAX: usize = 4;
+/// A deployment on hosts counts as so many worlds. It begins with seconds of waiting, so its load cannot be observed in time.
+const HOSTS_WEIGHT: usize = 3;
 
 /// One scenario observes at a time, so that it sees the load of the one before.
 static TURN: Mutex<()> = Mutex::new(());
 static RUNNING: AtomicUsize = AtomicUsize::new(0);
 
-/// Counts in [`RUNNING`] until the scenario's thread ends.
-struct Running;
+/// Its weight counts in [`RUNNING`] until the scenario's thread ends.
+struct Running(usize);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        RUNNING.fetch_sub(1, Ordering::SeqCst);
+        RUNNING.fetch_sub(self.0, Ordering::SeqCst);
     }
 }
 
@@ -34,16 +36,25 @@ thread_local! {
     static OWN: OnceCell<Running> = const { OnceCell::new() };
 }
 
-/// Waits until the calling thread's scenario may begin; returns at once if it has begun. Starting a world calls this. As many scenarios as there
+/// Waits until the calling thread's scenario may begin; returns at once if it has begun. Starting a world calls this. As many worlds as there
 /// are processors always run, whatever else the machine does.
 pub fn wait_for_processors() {
+    admit(1);
+}
+
+/// As [`wait_for_processors`], for a deployment on hosts.
+pub(crate) fn wait_for_processors_of_hosts() {
+    admit(HOSTS_WEIGHT);
+}
+
+fn admit(weight: usize) {
     let begin = || {
         let _turn = TURN.locked();
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let running = || RUNNING.load(Ordering::SeqCst);
         while running() >= processors && !(have_time_to_spare() && running() < RUNNING_MAX * processors) {}
-        RUNNING.fetch_add(1, Ordering::SeqCst);
-        Running
+        RUNNING.fetch_add(weight, Ordering::SeqCst);
+        Running(weight)
     };
     OWN.with(|own| _ = own.get_or_init(begin));
 }
@@ -86,10 +97,10 @@ mod tests {
     #[test]
     fn a_scenario_counts_once_until_its_thread_ends() {
         let scenario = std::thread::spawn(|| {
-            wait_for_processors();
+            wait_for_processors_of_hosts();
             wait_for_processors();
             RUNNING.load(Ordering::SeqCst)
         });
-        assert_eq!((scenario.join().unwrap(), RUNNING.load(Ordering::SeqCst)), (1, 0));
+        assert_eq!((scenario.join().unwrap(), RUNNING.load(Ordering::SeqCst)), (HOSTS_WEIGHT, 0));
     }
 }

@@ -44,7 +44,7 @@ pub struct Hosts {
 impl Hosts {
     /// `far` is the line between any two hosts of different regions.
     pub fn start(specs: &[HostSpec], far: LineSpec) -> Hosts {
-        crate::wait_for_processors();
+        crate::admission::wait_for_processors_of_hosts();
         let base = std::env::var_os("FARSHORE_WORLDS").map_or_else(std::env::temp_dir, PathBuf::from);
         let root = tempfile::Builder::new().prefix("farshore-hosts-").tempdir_in(base).unwrap();
         let bin = root.path().join("bin");
