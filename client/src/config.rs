@@ -43,7 +43,7 @@ pub struct RegionBucket {
     pub credentials: Option<Credentials>,
 }
 
-/// Finds the keys of buckets that a volume gets while a client runs. Keys live on the client's machine, never in a cluster (law 31).
+/// Finds the keys of buckets that a volume gets while a client runs. No cluster hands keys out (law 31).
 pub trait KeySource: fmt::Debug + Send + Sync {
     /// The keys for the bucket at `url`, which may be one that was replaced; `None` if this machine has none.
     fn keys(&self, url: &BucketUrl) -> Option<Credentials>;

@@ -118,6 +118,11 @@ pub(crate) struct BlockRead<'a> {
 }
 
 impl BlockRead<'_> {
+    /// The bytes of the block that each fragment has.
+    pub fn needed(&self) -> Vec<Range<u32>> {
+        self.fragments.iter().map(|fragment| fragment.inside..fragment.inside + fragment.length).collect()
+    }
+
     pub fn fragments(&self) -> &[Fragment] {
         self.fragments
     }

@@ -87,6 +87,7 @@ pub use volume::{READ_MAX, StatFs, Volume};
 /// What only Farshore's own crates use. It may change in any release, and so may the hidden methods of the public types.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::buckets::keeper::NodeKeeper;
     pub use crate::config::{
         ClientConfig, ClusterEndpoints, DEFAULT_CALL_TIMEOUT, Durable, FreeSpace, KeySource, MetadataChoice, RegionBucket,
         TransferLimits,

@@ -175,14 +175,22 @@ impl KeySource for DeploymentKeys {
         if let Some(given) = self.given.iter().find(|given| given.url.has_location_of(url)) {
             return given.credentials.clone();
         }
-        if let Some(keys) = self.token.as_ref().and_then(|file| token_credentials(file, url).ok()) {
-            return Some(keys);
+        let of_token = self.token.as_ref().and_then(|file| token_credentials(file, url).ok());
+        if of_token.as_ref().is_some_and(|keys| !keys.is_kept()) {
+            return of_token;
         }
         let file = farshore_disk::text::read(&self.origin).ok().and_then(|text| Topology::parse(&text, &self.origin).ok());
         let recorded = Record::load(&self.dir).ok().flatten().map(|record| record.topologies(&self.dir));
         let mut topologies = file.into_iter().chain(recorded.unwrap_or_default());
-        topologies.find_map(|topology| secrets::of_region(&self.dir, &topology, region_at(&topology, url)?).ok())
+        topologies.find_map(|topology| secrets::of_region(&self.dir, &topology, region_at(&topology, url)?).ok()).or(of_token)
     }
+}
+
+/// The keys that the topologies on this machine name for the bucket at `url`.
+pub fn declared_keys(deployment: &Deployment, url: &BucketUrl) -> Option<Credentials> {
+    let (dir, topology) = (&deployment.dir, &deployment.topology);
+    let at_start = || secrets::of_region(dir, topology, region_at(topology, url)?).ok();
+    DeploymentKeys { given: vec![], token: None, dir: dir.clone(), origin: topology.origin.clone() }.keys(url).or_else(at_start)
 }
 
 /// Asks the clusters which region is primary now. Asks all nodes again until one knows it, because the deployment may still be

@@ -6,7 +6,7 @@ mod scrub;
 pub use scrub::{ScrubOptions, ScrubReport, Scrubbed};
 
 use crate::connect::{self, ClientOptions};
-use crate::deployment::secrets;
+use crate::deployment::storage::open_bucket;
 use crate::keys::KEY_VARIABLE;
 use crate::observe::zones::sum::add_full_sync;
 use crate::observe::{Observer, halt};
@@ -343,13 +343,9 @@ impl<'a> FullSync<'a> {
 /// Checks that the bucket can be listed.
 async fn check_bucket(deployment: &Deployment, volume: &str, region: &RegionSpec) -> Result<(), Error> {
     let (name, url) = (&region.name, &region.bucket.url);
-    let keys = secrets::of_region(&deployment.dir, &deployment.topology, region)?;
-    let list = async {
-        let bucket = farshore_objects::open(url, Some(keys)).await?;
-        bucket.list(&format!("{volume}/"), None, 1).await
-    };
+    let bucket = open_bucket(&deployment.dir, &deployment.topology, region).await?;
     // A request ends by itself when nothing moves on its connection.
-    let Err(why) = list.await else { return Ok(()) };
+    let Err(why) = bucket.list(&format!("{volume}/"), None, 1).await else { return Ok(()) };
     let what = format!("the bucket of {name} ({url}) cannot be listed: {why}");
     Err(Error::unavailable(what, "bring it back, then repeat the command; see `farshore status` and the runbook bucket-lost"))
 }

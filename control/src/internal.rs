@@ -2,6 +2,7 @@
 
 pub use crate::buckets::is_stored_whole;
 pub use crate::caller::Caller;
+pub use crate::doctor::bucket::flaw_of_signatures;
 pub use crate::error::{io_error, io_failed};
 pub use crate::volume_error::{volume_error, with_quota};
 pub use crate::zones::trees::Subtree;
@@ -12,7 +13,8 @@ pub mod clones {
 
 pub mod connect {
     pub use crate::connect::{
-        ClientOptions, GivenBucket, beside, config, connect, for_metadata, hostname, primary, weakest_consistency, without_key,
+        ClientOptions, GivenBucket, beside, config, connect, declared_keys, for_metadata, hostname, primary, weakest_consistency,
+        without_key,
     };
 }
 

@@ -1,14 +1,13 @@
 //! Tokens, which say who may do what in a volume.
 
 use crate::caller::{CALL_DEADLINE, all_addresses};
-use crate::deployment::{secrets, tls};
+use crate::deployment::tls;
 use crate::zones::anchors::is_announced;
 use crate::zones::paths::{PathNames, is_unnamed};
 use crate::{Deployment, Error, io_error};
 use farshore_macros::boxed;
 use farshore_objects::Credentials;
 use farshore_types::name::{names_of, text};
-use farshore_types::topology::RegionSpec;
 use farshore_types::zone::ZoneId;
 use farshore_types::{Access, Grant, Ino, LogTime, Token, TokenId, rfc3339};
 use farshore_wire::admin::AdminCall;
@@ -50,7 +49,8 @@ pub struct TokenOptions {
     pub gateway_user: Option<token::GatewayUser>,
     /// Its purpose. The default is the name of its file.
     pub name: Option<String>,
-    /// Credentials for the buckets of some regions, by the region's name, instead of the topology's.
+    /// Credentials for the buckets of some regions, by the region's name. They reach all that the bucket has, also after a revocation. Without
+    /// them the nodes sign each request, as far as the token allows it.
     pub credentials: Vec<(String, Credentials)>,
     /// The client's certificate, if this machine lacks the CA's key.
     pub certificate: Option<CertificateFiles>,
@@ -226,7 +226,7 @@ impl Deployment {
         Ok(described(part, None, tokens).await)
     }
 
-    /// Revokes the token with this id. The credentials of buckets in its file work until the operator changes them.
+    /// Revokes the token with this id. Any credentials of buckets in its file work until the operator changes them.
     #[boxed]
     pub async fn revoke_token(&self, volume: &str, id: &str) -> Result<TokenChange, Error> {
         let part = &self.for_volume(Some(volume))?;
@@ -351,26 +351,12 @@ fn certificate(deployment: &Deployment, options: &TokenOptions, name: &str) -> R
     }
 }
 
+/// Only the credentials that the operator has named for this token. The topology's stay with the nodes.
 fn bucket_keys(deployment: &Deployment, options: &TokenOptions) -> Result<Vec<BucketKeys>, Error> {
-    for (region, _) in &options.credentials {
-        deployment.region(region)?;
-    }
-    let of_region = |region: &RegionSpec| {
-        if let Some((_, keys)) = options.credentials.iter().find(|(name, _)| *name == region.name) {
-            return Ok(keys.clone());
-        }
-        let own = secrets::of_region(&deployment.dir, &deployment.topology, region)?;
-        if options.access != Access::ReadOnly || own.is_chain() {
-            return Ok(own);
-        }
-        region.bucket.embedded.as_ref().map(|_| farshore_objects::read_only_keys(&own)).ok_or_else(|| {
-            let what =
-                format!("the topology's credentials for the bucket of {} can write, and the token is read-only", region.name);
-            Error::invalid(what, format!("give credentials that can only read with --keys {}=FILE", region.name))
-        })
+    let entry = |(region, keys): &(String, Credentials)| {
+        Ok(BucketKeys { url: deployment.region(region)?.bucket.url.to_string(), keys: keys.text() })
     };
-    let entry = |region: &RegionSpec| Ok(BucketKeys { url: region.bucket.url.to_string(), keys: of_region(region)?.text() });
-    deployment.topology.regions().iter().map(entry).collect()
+    options.credentials.iter().map(entry).collect()
 }
 
 /// The tokens of a cluster, and how old that list may be.

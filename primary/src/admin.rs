@@ -128,6 +128,7 @@ impl Deref for Admin<'_> {
 pub(crate) struct Operators {
     pub(crate) examiner: OnceLock<Examiner>,
     pub(crate) audit: OnceLock<audit::AuditLog>,
+    pub(crate) keeper: OnceLock<crate::serve::block_rights::Keeper>,
     /// The last calls that changed something.
     pub(crate) calls: Mutex<VecDeque<CallView>>,
     /// Held while a call of `farshore node recover` is answered.

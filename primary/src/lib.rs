@@ -40,5 +40,5 @@ pub use replicate::backup::BackupScrub;
 pub use replicate::observe::{MirrorStatus, Observations, SILENT_US, UpstreamStatus};
 pub use replicate::snapshot_feed::Rows;
 pub use replicate::{handover, sources};
-pub use serve::{audit, ingress};
+pub use serve::{audit, block_rights, ingress};
 pub use start::NodeParts;

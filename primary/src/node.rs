@@ -20,6 +20,7 @@ use crate::replicate::listing::FullSync;
 use crate::replicate::observe::{Figures, Observations};
 use crate::replicate::shared_log::SharedLog;
 use crate::serve::audit::AuditLog;
+use crate::serve::block_rights::Keeper;
 use crate::serve::ingress::{ClientRegistry, Ingress};
 use crate::serve::merges::MergeLeases;
 use crate::serve::repacks::RepackLeases;
@@ -94,6 +95,11 @@ impl Node {
     /// Lets the node answer [`AdminCall::Examine`]. The first examiner stays.
     pub fn set_examiner(&self, examiner: Examiner) {
         self.operators.examiner.get_or_init(|| examiner);
+    }
+
+    /// Lets the node serve clients that have no credentials of a bucket. The first keeper stays.
+    pub fn set_keeper(&self, keeper: Keeper) {
+        self.operators.keeper.get_or_init(|| keeper);
     }
 
     /// Lets the node scrub its buckets in the background while it leads. The first call counts.

@@ -4,11 +4,12 @@ use crate::parts::PartSums;
 use crate::{BucketError, LifecycleRule, OldVersions, Retention};
 use async_trait::async_trait;
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
 use std::ops::Range;
 
 /// The result of a successful conditional write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PutOutcome {
     /// The object did not exist and was created.
     Created,
@@ -17,11 +18,11 @@ pub enum PutOutcome {
 }
 
 /// Names one version of an object, as its bucket does: an ETag, or the number of a generation.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tag(pub String);
 
 /// Whether an object can be read at once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Tier {
     Online,
     /// It is in an archive, and can be read only while it is restored.
@@ -31,7 +32,7 @@ pub enum Tier {
 }
 
 /// An object's attributes, as its bucket reports them.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectMeta {
     /// The name below the bucket's URL.
     pub name: String,
@@ -65,7 +66,7 @@ impl ObjectMeta {
 }
 
 /// One page of a listing.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListPage {
     pub objects: Vec<ObjectMeta>,
     /// Whether more objects follow the last one.
@@ -132,6 +133,17 @@ pub trait Bucket: Send + Sync + 'static + Debug {
 
     /// The bucket's URL, safe to print (law 31).
     fn url(&self) -> &str;
+}
+
+/// Replaces an object that is of no use. Azure does not overwrite an archived blob, so that one is deleted first.
+pub async fn replace(bucket: &dyn Bucket, name: &str, data: Bytes) -> Result<(), BucketError> {
+    match bucket.put_replace(name, data.clone()).await {
+        Err(BucketError::Archived { .. }) => {
+            bucket.delete(name).await?;
+            bucket.put_replace(name, data).await
+        }
+        stored => stored,
+    }
 }
 
 /// Fails if `crc32c` is not the checksum of `data`.

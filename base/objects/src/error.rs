@@ -1,9 +1,11 @@
-//! Errors of buckets. Each names the bucket and the object. Its kind tells the caller what to do.
+//! Errors of buckets. Each names the bucket and the object. Its kind tells the caller what to do. Nodes send them to
+//! clients ([`crate::keeper`]), so the order of the variants is part of the wire format.
 
 use farshore_types::{SCHEMES, Scheme};
+use serde::{Deserialize, Serialize};
 
 /// A failed operation on a bucket.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum BucketError {
     #[error("{bucket}: there is no object `{object}`")]
     NotFound { bucket: String, object: String },
@@ -43,17 +45,26 @@ pub enum BucketError {
         "{bucket}: the service has archived `{object}`, so it cannot be read ({detail}): {restore}, and remove the setting of the \
          bucket that archives objects"
     )]
-    Archived { bucket: String, object: String, detail: String, restore: &'static str },
+    Archived { bucket: String, object: String, detail: String, restore: String },
     #[error(
         "{bucket}: no connection for `{object}`: too many files are open on this machine or in this process; see `ulimit -n`"
     )]
     TooManyFiles { bucket: String, object: String },
     #[error("{}", not_opened(.scheme))]
     NotAvailableYet { scheme: String },
-    #[error(transparent)]
-    BadUrl(#[from] crate::BucketUrlError),
     #[error("{bucket}: `{object}`: {detail}")]
     Other { bucket: String, object: String, detail: String },
+    #[error(
+        "{bucket}: this needs credentials for the bucket, and the token file has none: use a machine with the topology, or a token \
+         that was made with `--keys`"
+    )]
+    NoKeys { bucket: String },
+    #[error("{bucket}: the token may read only a part of `{object}`")]
+    Withheld { bucket: String, object: String },
+    /// Only the opening of a bucket fails with this.
+    #[error(transparent)]
+    #[serde(skip)]
+    BadUrl(#[from] crate::BucketUrlError),
 }
 
 fn not_opened(name: &str) -> String {

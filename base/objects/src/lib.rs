@@ -1,7 +1,7 @@
 //! Object stores ("buckets") behind one trait, all tested by one conformance suite.
 //!
-//! Owns how objects are named, stored and verified in S3 and in a local directory. Only clients and the command line use this
-//! crate, because they move data. Metadata nodes never do; the program hands them their witness behind a trait.
+//! Owns how objects are named, stored and verified in S3 and in a local directory. The crates that decide about
+//! metadata do not use this one.
 //!
 //! - [`Bucket`] is the trait. [`open`] creates one from a [`BucketUrl`] and [`Credentials`], without network access.
 //! - The modules `remote`, `local` and `memory` implement it. All pass `conformance`. `memory` and `conformance` need the feature `test-support`.
@@ -10,6 +10,7 @@
 //! - `Located` has a service copy an object between its own buckets.
 //! - [`store`] keeps objects in a directory, for `local` and for the embedded S3 server.
 //! - [`Keys`] are the keys that a bucket has at this moment. They may change while it is used.
+//! - [`keeper`] has the calls by which a client without credentials gets single requests signed or relayed. `remote::kept` makes them.
 //! - [`limited`] bounds the requests to a bucket, as its URL says.
 //! - `sharded` spreads one bucket over several, or over hashed names, as its URL says.
 //! - [`foreign`] shows the blocks of a loaded JuiceFS volume under Farshore's names, and protects them.
@@ -26,6 +27,7 @@ pub mod conformance;
 mod credentials;
 mod error;
 pub mod foreign;
+pub mod keeper;
 mod keys;
 mod lifecycle;
 mod limited;
@@ -48,7 +50,7 @@ pub mod store;
 mod transfer;
 
 pub use address::as_url;
-pub use bucket::{Bucket, ListPage, ObjectMeta, PutOutcome, Tag, Tier};
+pub use bucket::{Bucket, ListPage, ObjectMeta, PutOutcome, Tag, Tier, replace};
 pub use credentials::{Credentials, CredentialsError, KeyKind, key_file, key_names};
 pub use error::BucketError;
 pub use farshore_types::{BucketUrl, BucketUrlError};
@@ -58,7 +60,7 @@ pub use limited::limited;
 pub use local::LocalBucket;
 #[cfg(feature = "test-support")]
 pub use memory::MemoryBucket;
-pub use open::{Connections, Opener, Opening, open, open_juicefs, open_with, register};
+pub use open::{Connections, Opener, Opening, open, open_juicefs, open_kept, open_with, register};
 pub use probe::{check_conditions, patiently};
 pub use read_only::{READ_ONLY_SUFFIX, read_only_keys};
 #[cfg(feature = "s3")]

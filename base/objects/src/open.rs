@@ -1,6 +1,8 @@
 //! Opens a bucket by its URL.
 
+use crate::credentials::Keeping;
 use crate::foreign::{JuiceShards, Linked};
+use crate::keeper::Keeper;
 use crate::limited::limited;
 use crate::sharded::Sharded;
 use crate::{Bucket, BucketError, BucketUrl, Credentials, LocalBucket};
@@ -69,6 +71,30 @@ pub async fn open_with(
     Ok(Arc::new(Linked::new(own, JuiceShards(shards))))
 }
 
+/// As [`open_with`]. `keeper` stands in for the credentials of a token file, and for those that it lacks. A directory needs neither.
+#[boxed]
+pub async fn open_kept(
+    url: &BucketUrl,
+    credentials: Option<Credentials>,
+    connections: Connections,
+    keeper: Arc<dyn Keeper>,
+) -> Result<Arc<dyn Bucket>, BucketError> {
+    let own = match credentials.as_ref().filter(|_| url.kind() != BucketKind::File).map_or(Keeping::Never, |it| it.keeping) {
+        Keeping::Never => return open_with(url, credentials, connections).await,
+        Keeping::IfRefused => Some(open_with(url, credentials, connections).await?),
+        Keeping::Always => None,
+    };
+    kept(url, own, connections, keeper)
+}
+
+#[cfg(feature = "s3")]
+use crate::remote::kept::open as kept;
+
+#[cfg(not(feature = "s3"))]
+fn kept(_: &BucketUrl, _: Option<Arc<dyn Bucket>>, _: Connections, _: Arc<dyn Keeper>) -> Result<Arc<dyn Bucket>, BucketError> {
+    Err(BucketError::NotAvailableYet { scheme: "s3".to_owned() })
+}
+
 /// As [`open`], for the objects that JuiceFS keeps in the bucket.
 #[boxed]
 pub async fn open_juicefs(url: &BucketUrl, credentials: Option<Credentials>) -> Result<JuiceShards, BucketError> {
@@ -95,6 +121,9 @@ async fn open_one(
 ) -> Result<Arc<dyn Bucket>, BucketError> {
     let bucket: Arc<dyn Bucket> = match url.kind() {
         BucketKind::File => Arc::new(LocalBucket::open(url)?),
+        _ if credentials.as_ref().is_some_and(Credentials::is_kept) => {
+            return Err(BucketError::NoKeys { bucket: url.to_string() });
+        }
         BucketKind::S3 => open_s3(url, credentials.unwrap_or_else(Credentials::chain), connections).await?,
         _ => opener(url)?(url.clone(), credentials.unwrap_or_else(Credentials::chain), connections).await?,
     };

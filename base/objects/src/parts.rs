@@ -25,7 +25,7 @@ pub fn part_bytes(size: u64) -> u64 {
 }
 
 /// The checksums of an object's parts, in order.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct PartSums {
     /// Length of the object in bytes.
     size: u64,

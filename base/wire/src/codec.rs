@@ -12,6 +12,8 @@ pub const PROTOCOLS: RangeInclusive<u32> = 1..=PROTOCOL;
 
 /// Largest message on any stream, in bytes (law 27). A batch of 256 KiB of requests fits with ample room.
 pub const MAX_MESSAGE_BYTES: usize = 16 << 20;
+/// The same for a message with a block's object, which is somewhat longer than its block if it is encrypted.
+pub const MAX_OBJECT_MESSAGE_BYTES: usize = farshore_types::MAX_BLOCK_SIZE as usize + (1 << 20);
 
 /// Bytes from the wire that cannot be understood, or a handshake that must be refused.
 #[derive(Debug, thiserror::Error)]

@@ -6,14 +6,15 @@
 //! A line between regions may be slow, and full of block copies. So a connection between regions times out only when it makes no progress
 //! ([`crate::silence`]), never because it is slow.
 
-use crate::MAX_MESSAGE_BYTES;
 use crate::silence::Watched;
 use crate::tls::Identity;
 use crate::v1::admin_client::AdminClient;
 use crate::v1::changelog_client::ChangelogClient;
+use crate::v1::keeper_client::KeeperClient;
 use crate::v1::peer_client::PeerClient;
 use crate::v1::session_client::SessionClient;
 use crate::v1::shared_peer_client::SharedPeerClient;
+use crate::{MAX_MESSAGE_BYTES, MAX_OBJECT_MESSAGE_BYTES};
 use farshore_types::Locked;
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
@@ -218,6 +219,11 @@ pub fn far<'a>(identity: &'a Identity, address: &'a str, patience: Duration) -> 
 pub async fn session(identity: &Identity, address: &str, patience: Duration) -> Result<SessionClient<Channel>, DialError> {
     let channel = far(identity, address, patience).await?;
     Ok(SessionClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES))
+}
+
+/// Connects a client that lacks the credentials of a bucket. Blocks may cross this connection, so no session shares it (law 39).
+pub async fn keeper(identity: &Identity, address: &str) -> Result<KeeperClient<Channel>, DialError> {
+    Ok(KeeperClient::new(far(identity, address, FAR_CONNECT).await?).max_decoding_message_size(MAX_OBJECT_MESSAGE_BYTES))
 }
 
 /// Connects a mirror to a node of its primary, for one stream. After a silence the next stream begins on a fresh connection: TCP

@@ -42,7 +42,10 @@ pub mod zone;
 
 pub use batch::BatchError;
 pub use clock::{JumpWatch, boot_us, wall_us};
-pub use codec::{CodecError, MAX_MESSAGE_BYTES, PROTOCOL, PROTOCOLS, check_header, common_protocol, decode, encode, header};
+pub use codec::{
+    CodecError, MAX_MESSAGE_BYTES, MAX_OBJECT_MESSAGE_BYTES, PROTOCOL, PROTOCOLS, check_header, common_protocol, decode, encode,
+    header,
+};
 
 /// Generated from `proto/farshore.proto`.
 #[allow(clippy::all, clippy::unwrap_used, missing_docs)]

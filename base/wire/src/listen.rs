@@ -1,14 +1,15 @@
 //! The server side of a node: one port for clients, other nodes and operators. The client side is [`crate::dial`].
 
-use crate::MAX_MESSAGE_BYTES;
 use crate::accept::{self, Caller, Connection};
 use crate::dial::{FAR_PONG, TOKEN_HEADER};
 use crate::tls::{Holder, Identity};
 use crate::v1::admin_server::{Admin, AdminServer};
 use crate::v1::changelog_server::{Changelog, ChangelogServer};
+use crate::v1::keeper_server::{Keeper, KeeperServer};
 use crate::v1::peer_server::{Peer, PeerServer};
 use crate::v1::session_server::{Session, SessionServer};
 use crate::v1::shared_peer_server::{SharedPeer, SharedPeerServer};
+use crate::{MAX_MESSAGE_BYTES, MAX_OBJECT_MESSAGE_BYTES};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -58,15 +59,18 @@ impl Listener {
         self.run(identity, services(node), shutdown).await
     }
 
-    /// Like [`Listener::serve`], and also answers the calls that resting groups share.
-    pub async fn serve_groups<N: Peer + SharedPeer + Session + Changelog + Admin + Tokens + Clone>(
+    /// Like [`Listener::serve`], and also answers the calls that resting groups share, and those of clients without credentials for a bucket.
+    pub async fn serve_groups<N: Peer + SharedPeer + Keeper + Session + Changelog + Admin + Tokens + Clone>(
         self,
         identity: Identity,
         node: N,
         shutdown: impl Future<Output = ()> + Send,
     ) -> Result<(), ServeError> {
         let shared = InterceptedService::new(SharedPeerServer::new(node.clone()), of_a_node);
-        self.run(identity, services(node).add_service(shared), shutdown).await
+        let (keeper, tokens) =
+            (KeeperServer::new(node.clone()).max_decoding_message_size(MAX_OBJECT_MESSAGE_BYTES), node.clone());
+        let keeper = InterceptedService::new(keeper, move |request| within_budget(&tokens, request));
+        self.run(identity, services(node).add_service(shared).add_service(keeper), shutdown).await
     }
 
     async fn run(

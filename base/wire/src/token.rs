@@ -63,6 +63,7 @@ pub struct TokenFile {
     authority: String,
     certificate: String,
     key: String,
+    /// Credentials that the operator has added. Its clients reach all other buckets through the nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub buckets: Vec<BucketKeys>,
 }
@@ -140,7 +141,7 @@ impl TokenFile {
     /// The file's text. Not to be printed.
     pub fn text(&self) -> String {
         let body = toml::to_string_pretty(self).expect("plain data always serialises");
-        format!("# Whoever can read this file has its rights in the volume, and in the buckets.\n{body}")
+        format!("# Whoever can read this file has its rights.\n{body}")
     }
 
     /// The access key and the secret key with which programs use this token at a gateway. Neither reveals the token's secret, and

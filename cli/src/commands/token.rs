@@ -14,8 +14,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub const HELP: &str = "\
-A token file has all that a client needs: `farshore mount VOLUME DIR --token FILE`. It has credentials of the buckets too, and these reach every \
-block, whatever --subdir says. Revoking a token does not change them. See docs/concepts/SECURITY.md.";
+A token file has all that a client needs: `farshore mount VOLUME DIR --token FILE`. It has no credentials of the buckets: the nodes sign each \
+request, as far as the token allows it. See docs/concepts/SECURITY.md.";
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Action {
@@ -90,7 +90,7 @@ pub struct CreateArgs {
     /// The file to write
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Other credentials for a region's bucket than the topology's: a file, env=PREFIX, or `chain` for the client's own; may be repeated
+    /// Add credentials for a region's bucket, which reach all of it: a file, env=PREFIX, or `chain` for the client's own; may be repeated
     #[arg(long, value_name = "REGION=FILE")]
     keys: Vec<String>,
     /// The client's certificate, if this machine lacks the CA's key
@@ -198,7 +198,10 @@ async fn list(world: &Deployment, volume: Option<&str>, region: Option<&str>, js
 
 async fn revoke(world: &Deployment, volume: &str, id: &str) -> Result<(), CliError> {
     let revoked = world.revoke_token(volume, id).await?;
-    print(&format!("token {} is revoked; the bucket credentials in its file work until you change them\n", revoked.token.id));
+    print(&format!(
+        "token {} is revoked; if its file has credentials of buckets, these work until you change them\n",
+        revoked.token.id
+    ));
     for region in &revoked.unconfirmed {
         note(&format!(
             "{region} has not confirmed it: there the token may work until it has caught up, and after a failover to it"

@@ -4,6 +4,8 @@ pub(crate) mod concurrency;
 #[cfg(test)]
 pub(crate) mod fake_bucket;
 pub(crate) mod health;
+pub(crate) mod keeper;
+mod leaders;
 pub(crate) mod limits;
 pub(crate) mod site;
 pub(crate) mod stores;

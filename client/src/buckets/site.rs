@@ -16,8 +16,10 @@ use crate::counters::Counters;
 use crate::error::ConnectError;
 use crate::layout::BlockRef;
 use bytes::Bytes;
+use farshore_objects::keeper::{Call, Keeper, Operation, Reply};
 use farshore_objects::{Bucket, BucketError, PutOutcome};
 use farshore_types::{BlockKey, BucketId, BucketIdentity, Incarnation, Locked, VolumeRecord};
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -98,6 +100,8 @@ pub(crate) struct Site {
 #[derive(Clone, Debug)]
 pub(crate) enum SiteError {
     Absent,
+    /// The token may read only a part of the block.
+    Withheld,
     /// The client sent no request, because the bucket was unreachable shortly before.
     Skipped,
     /// The length or checksum differs from metadata (law 16).
@@ -163,6 +167,24 @@ impl Site {
         match wanted.verify(block, &data, meta.parts) {
             Some(false) => Err(SiteError::Damaged(format!("bytes {} to {} have another checksum", range.start, range.end - 1))),
             is_verified => Ok(is_verified.map(|_| data)),
+        }
+    }
+
+    /// All that the token may read of a block, from a node: where the pieces lie, and their bytes. They include the `needed` ones.
+    pub async fn get_pieces(
+        &self,
+        keeper: &dyn Keeper,
+        block: &BlockRef,
+        needed: &[Range<u32>],
+    ) -> Result<(Vec<Range<u32>>, Bytes), SiteError> {
+        let (bucket, object) = (self.bucket.url().to_owned(), object_name(&self.volume, &block.key));
+        let operation = Operation::Pieces { crc32c: block.crc32c, needed: needed.to_vec() };
+        let call = Call { bucket, object, operation, wants_signature: false, ground: None };
+        self.counters.bucket_get();
+        match keeper.ask(call, Bytes::new()).await.map_err(SiteError::Failed)? {
+            (Reply::Pieces(places), data) => Ok((places, data)),
+            (Reply::Failed(error) | Reply::Refused(error), _) => Err(site_error(error)),
+            (other, _) => Err(SiteError::Failed(format!("a node has answered {other:?}"))),
         }
     }
 
@@ -273,6 +295,7 @@ impl Site {
 fn site_error(error: BucketError) -> SiteError {
     match error {
         BucketError::NotFound { .. } => SiteError::Absent,
+        BucketError::Withheld { .. } => SiteError::Withheld,
         BucketError::Corrupt { .. } | BucketError::Damaged { .. } => SiteError::Damaged(error.to_string()),
         BucketError::Archived { .. } => SiteError::Archived(error.to_string()),
         error if error.is_transient() => SiteError::Unanswered(error.to_string()),

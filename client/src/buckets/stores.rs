@@ -1,7 +1,7 @@
 //! The volume's buckets that this client knows, in the order in which it uses them. The first bucket is written and read first.
 //!
 //! The configuration names the buckets that the volume had when the client started. Later buckets come with the volume's record
-//! ([`Stores::follow`]): their addresses are in it, and their keys on this machine (law 31). A bucket that was replaced is read,
+//! ([`Stores::follow`]): their addresses are in it, and their keys on this machine or with the nodes (law 31). A bucket that was replaced is read,
 //! as long as the record has it.
 //!
 //! The record also says whose bucket the clients of a region write to first. A writer must register the new bucket with its
@@ -11,6 +11,7 @@
 mod start;
 
 use super::health::{Reports, Watched};
+use super::keeper::NodeKeeper;
 use super::limits::Limiter;
 use super::site::{Site, check_identity, read_identity};
 use crate::config::{ClientConfig, KeySource, RegionBucket};
@@ -66,6 +67,7 @@ struct Opener {
     volume: String,
     connections: Connections,
     keys: Arc<dyn KeySource>,
+    keeper: Arc<NodeKeeper>,
     /// Buckets that could not be opened, so that the log says so once.
     failed: BTreeSet<String>,
 }
@@ -80,6 +82,8 @@ pub(crate) struct Stores {
     /// Signals a new record.
     pub changed: Notify,
     pub limiter: Limiter,
+    /// Stands in for the credentials that a token file lacks.
+    pub keeper: Arc<NodeKeeper>,
     counters: Arc<Counters>,
     hints: HintFile,
     /// Held while buckets are opened, so that each is opened once.
@@ -90,17 +94,9 @@ impl Stores {
     /// All of `sites`, the first one first.
     #[cfg(test)]
     pub fn new(sites: Vec<Site>, counters: &Arc<Counters>) -> Stores {
-        Stores::with(
-            sites,
-            counters,
-            &ClientConfig::new(
-                farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator),
-                "demo",
-                "one",
-                vec![],
-                vec![],
-            ),
-        )
+        let identity = farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator);
+        let config = ClientConfig::new(identity, "demo", "one", vec![], vec![]);
+        Stores::with(sites, counters, &config, NodeKeeper::of(&config))
     }
 
     /// These stores, after they have received `record`.
@@ -110,7 +106,7 @@ impl Stores {
         self
     }
 
-    fn with(sites: Vec<Site>, counters: &Arc<Counters>, config: &ClientConfig) -> Stores {
+    fn with(sites: Vec<Site>, counters: &Arc<Counters>, config: &ClientConfig, keeper: Arc<NodeKeeper>) -> Stores {
         assert!(!sites.is_empty(), "a client has a first bucket");
         let home = match &config.first_bucket {
             Some(_) => Home::Only(sites[0].region.clone()),
@@ -121,6 +117,7 @@ impl Stores {
             volume: config.volume.clone(),
             connections: config.connections,
             keys: config.keys.clone(),
+            keeper: keeper.clone(),
             failed: BTreeSet::new(),
         };
         Stores {
@@ -129,6 +126,7 @@ impl Stores {
             is_registered: AtomicBool::new(false),
             changed: Notify::new(),
             limiter: Limiter::default(),
+            keeper,
             counters: counters.clone(),
             hints: config.hints.clone(),
             opener: opener.into(),
@@ -146,7 +144,8 @@ impl Stores {
                 return Err(ConnectError::NoBucket { region: config.region.clone(), known: known.join(", ") });
             }
         };
-        let first_bucket = open_bucket(&first_url, first_credentials, config.connections).await?;
+        let keeper = NodeKeeper::of(config);
+        let first_bucket = open_bucket(&first_url, first_credentials, config.connections, &keeper).await?;
         // If `first_bucket` is the bucket of another region, messages and metrics use the name of that region.
         let same = config.buckets.iter().find(|bucket| bucket.url.has_location_of(&first_url));
         let region = same.map_or(config.region.as_str(), |bucket| bucket.region.as_str());
@@ -155,10 +154,10 @@ impl Stores {
             if url.has_location_of(&first_url) {
                 continue;
             }
-            let bucket = open_bucket(url, credentials.clone(), config.connections).await?;
+            let bucket = open_bucket(url, credentials.clone(), config.connections, &keeper).await?;
             sites.push(Site::new(region, bucket, &config.volume, counters.clone()));
         }
-        Ok(Stores::with(sites, counters, config))
+        Ok(Stores::with(sites, counters, config, keeper))
     }
 
     /// These stores, with limits on the blocks that are read from them and written to them.
@@ -301,12 +300,11 @@ impl Stores {
             self.leave_outdated(&record).await;
         }
         let is_news = self.known.write().unwrap_or_else(PoisonError::into_inner).take_if_newer(rank, record);
-        if is_news {
+        if let Some(record) = self.record().filter(|_| is_news) {
+            self.keeper.follow(&record);
             self.open_lacking().await;
             self.changed.notify_one();
-            if let Some(record) = self.record() {
-                self.hints.remember_nodes(&record).await;
-            }
+            self.hints.remember_nodes(&record).await;
         }
     }
 
@@ -435,7 +433,7 @@ impl Opener {
     async fn open(&self, of: &Recorded, counters: &Arc<Counters>) -> Result<Site, String> {
         let url = BucketUrl::parse(&of.address).map_err(|error| format!("{}: {}", error.url, error.rule))?;
         let keys = self.keys.keys(&url).ok_or("this machine has no credentials for it")?;
-        let bucket = open_bucket(&url, Some(keys), self.connections).await.map_err(|error| error.to_string())?;
+        let bucket = open_bucket(&url, Some(keys), self.connections, &self.keeper).await.map_err(|error| error.to_string())?;
         Ok(Site::new(&of.name, bucket, &self.volume, counters.clone()))
     }
 }
@@ -444,8 +442,9 @@ async fn open_bucket(
     url: &BucketUrl,
     credentials: Option<Credentials>,
     connections: Connections,
+    keeper: &Arc<NodeKeeper>,
 ) -> Result<Arc<dyn Bucket>, ConnectError> {
-    let open = farshore_objects::open_with(url, credentials, connections).await;
+    let open = farshore_objects::open_kept(url, credentials, connections, keeper.clone()).await;
     open.map_err(|source| ConnectError::Bucket { url: url.to_string(), source })
 }
 

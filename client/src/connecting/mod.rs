@@ -5,7 +5,7 @@
 //!
 //! 1. Any node that answers names its leader, which has the volume's record with all regions ([`volume_record`]).
 //! 2. The nodes of all regions say which region is primary now (law 23).
-//! 3. The buckets are opened with the credentials in the token file ([`token_credentials`]). No cluster has them (law 31).
+//! 3. The buckets are opened with the credentials that the token file has ([`token_credentials`]). For all others, the nodes sign each request (law 31).
 //! 4. The client opens a session. From then on it follows new leaders and new primaries by itself.
 //!
 //! A program calls [`connect`] or [`ConnectOptions::connect`]. `farshore-control` takes single steps, because it also knows a topology file.

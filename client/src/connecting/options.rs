@@ -185,16 +185,13 @@ impl ConnectOptions {
         let found = client.discover(&nodes, self.region.as_deref().filter(|_| !needs_primary)).await?;
         responsive_first(&mut clusters, &found);
         if named.is_none() && self.consistency == Consistency::CloseToOpen {
-            let has_keys =
-                |region: &RegionRecord| BucketUrl::parse(&region.address).is_ok_and(|url| token_credentials(token, &url).is_ok());
-            let usable = Vec::from_iter(clusters.iter().filter(|it| record.region(&it.region).is_some_and(has_keys)).cloned());
-            named = nearer_region(client, &usable, &found, &access.hints).await.and_then(|name| record.region(&name));
+            named = nearer_region(client, &clusters, &found, &access.hints).await.and_then(|name| record.region(&name));
         }
         let own = named.map_or_else(|| region_of(&record, &found.primary), Ok)?;
         let (is_named, has_cluster) = (named.is_some(), own.cluster.is_some());
         let placement = Placement { region: &own.name, is_named, has_cluster, read_only, flip: self.flip };
         let metadata = placement.choice(self.consistency).ok_or(AccessError::Consistency { wanted: self.consistency })?;
-        let buckets = buckets_of(&record, &own.name, token)?;
+        let buckets = buckets_of(&record, token)?;
         Ok(ClientConfig {
             // A mirror serves its readers also before it has reached the newest epoch.
             rank: if metadata.reads_without_primary() { Default::default() } else { found.rank },
@@ -228,17 +225,13 @@ fn clusters_of(record: &VolumeRecord) -> Vec<ClusterEndpoints> {
     regions.map(|region| ClusterEndpoints { region: region.name.clone(), nodes: region.nodes.clone() }).collect()
 }
 
-/// Fails without credentials for the bucket of `own`. Skips other buckets without credentials, which the client reports to its cluster.
-fn buckets_of(record: &VolumeRecord, own: &str, token: &Path) -> Result<Vec<RegionBucket>, AccessError> {
+fn buckets_of(record: &VolumeRecord, token: &Path) -> Result<Vec<RegionBucket>, AccessError> {
     let mut buckets = vec![];
     for region in record.present() {
         let malformed = |detail: String| AdminError::Malformed { address: "the leader".to_owned(), detail };
         let url = BucketUrl::parse(&region.address).map_err(|error| malformed(error.to_string()))?;
-        match token_credentials(token, &url) {
-            Ok(credentials) => buckets.push(RegionBucket { region: region.name.clone(), url, credentials: Some(credentials) }),
-            Err(error) if region.name == own => return Err(error),
-            Err(error) => tracing::info!("the bucket of {} is left out: {}", region.name, error.cause()),
-        }
+        let credentials = Some(token_credentials(token, &url)?);
+        buckets.push(RegionBucket { region: region.name.clone(), url, credentials });
     }
     Ok(buckets)
 }

@@ -1,4 +1,4 @@
-//! What a token file gives a client: an identity, nodes to ask, and the credentials of buckets.
+//! What a token file gives a client: an identity, nodes to ask, and perhaps the credentials of buckets.
 
 use super::{AccessError, VolumeUrl};
 use crate::config::KeySource;
@@ -53,23 +53,23 @@ impl TokenAccess {
     }
 }
 
-/// The credentials that a token file has for the bucket at `url`. They follow the file: a running client takes new ones from a new token
-/// in the same place.
+/// The credentials that a token file has for the bucket at `url`, or else those that the nodes keep. The former follow the file: a running
+/// client takes new ones from a new token in the same place.
 pub fn token_credentials(file: &Path, url: &BucketUrl) -> Result<Credentials, AccessError> {
-    let (credentials, url) = (present_credentials(file, url)?, url.clone());
+    let (Some(credentials), url) = (present_credentials(file, url)?, url.clone()) else { return Ok(Credentials::kept()) };
     Ok(credentials.following(file, move |file| {
-        present_credentials(file, &url).map_err(|error| CredentialsError::File { path: file.to_owned(), reason: error.cause() })
+        let failed = |reason| CredentialsError::File { path: file.to_owned(), reason };
+        let present = present_credentials(file, &url).map_err(|error| failed(error.cause()))?;
+        present.ok_or_else(|| failed(format!("it has none for {url} any more")))
     }))
 }
 
-fn present_credentials(file: &Path, url: &BucketUrl) -> Result<Credentials, AccessError> {
+fn present_credentials(file: &Path, url: &BucketUrl) -> Result<Option<Credentials>, AccessError> {
     let buckets = TokenFile::read(file)?.buckets;
     let found = buckets.into_iter().find(|bucket| BucketUrl::parse(&bucket.url).is_ok_and(|named| named.has_location_of(url)));
-    let missing = || AccessError::Credentials { why: format!("{} has no credentials for {url}", file.display()) };
-    match found.ok_or_else(missing)?.keys {
-        Some(text) => Credentials::from_text(&text, file).map_err(|error| AccessError::Credentials { why: error.to_string() }),
-        None => Ok(Credentials::chain()),
-    }
+    let parse = |text: Option<String>| text.map_or(Ok(Credentials::chain()), |text| Credentials::from_text(&text, file));
+    let parsed = found.map(|bucket| parse(bucket.keys).map(Credentials::or_kept)).transpose();
+    parsed.map_err(|error| AccessError::Credentials { why: error.to_string() })
 }
 
 /// Finds the credentials of buckets that the volume gets later in the token file at this path.

@@ -231,9 +231,11 @@ impl Job {
                 match action {
                     CacheAction::Check => blocks.is_on_disk(block).await,
                     CacheAction::Evict => blocks.forget(block).await,
-                    CacheAction::Fill => {
-                        blocks.keep(block, &self.slots, timeout).await.map_err(|error| not_kept(block, error))?
-                    }
+                    CacheAction::Fill => match blocks.keep(block, &self.slots, timeout).await {
+                        // The cache on disk takes only whole blocks.
+                        Err(NotKept::Unreadable(BlockError::Withheld)) => false,
+                        kept => kept.map_err(|error| not_kept(block, error))?,
+                    },
                 }
             }
         };

@@ -5,6 +5,7 @@
 
 use super::target::{Running, Target};
 use super::task::{Progress, Tasks};
+use crate::buckets::keeper::{LESSOR, Lessor};
 use bytes::Bytes;
 use farshore_wire::v1::{self, completion::Result as Done};
 use std::collections::BTreeMap;
@@ -51,6 +52,8 @@ pub(super) struct RunningTasks {
     /// Most tasks that run at once on one bucket.
     slots: u32,
     started: Instant,
+    /// The leader of the present stream.
+    pub lessor: Arc<Lessor>,
     results: mpsc::Sender<Ended>,
     listings: mpsc::Sender<v1::Listing>,
 }
@@ -61,7 +64,11 @@ impl RunningTasks {
         let (results, ended) = mpsc::channel(RESULTS_MAX);
         let (listings, listed) = mpsc::channel(LISTINGS_MAX);
         let started = Instant::now();
-        (RunningTasks { tasks, targets: BTreeMap::new(), slots, started, results, listings }, ended, listed)
+        (
+            RunningTasks { tasks, targets: BTreeMap::new(), slots, started, lessor: Arc::default(), results, listings },
+            ended,
+            listed,
+        )
     }
 
     /// How many leases the worker can run at once for each bucket, including its present ones.
@@ -117,7 +124,8 @@ impl RunningTasks {
             } else if free_slots > 0 {
                 free_slots -= 1;
                 let wait = target.pace(self.started.elapsed());
-                let task = start(&self.tasks, goal, lease, wait, self.results.clone(), self.listings.clone());
+                let task =
+                    start(&self.tasks, goal, (lease, self.lessor.clone()), wait, self.results.clone(), self.listings.clone());
                 target.begin(goal, task);
             }
         }
@@ -194,7 +202,7 @@ impl Drop for RunningTasks {
 fn start(
     tasks: &Arc<Tasks>,
     goal: Goal,
-    lease: v1::Lease,
+    (lease, lessor): (v1::Lease, Arc<Lessor>),
     wait: Duration,
     results: mpsc::Sender<Ended>,
     listings: mpsc::Sender<v1::Listing>,
@@ -213,6 +221,6 @@ fn start(
         let result = doing.transfer.run(tasks.execute(&lease, &doing)).await;
         let _ = results.send((goal, result)).await;
     };
-    let task = tokio::spawn(work).abort_handle();
+    let task = tokio::spawn(LESSOR.scope(lessor, work)).abort_handle();
     Running { lease: Some(id), patience, began: now + wait, progress, moved: (0, now), task, result: None }
 }

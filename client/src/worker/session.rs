@@ -5,6 +5,7 @@ use super::running::{Ended, RESULTS_MAX, RunningTasks};
 use super::task::Tasks;
 use super::zones::KnownZones;
 use crate::buckets::health::{Reports, Watched};
+use crate::buckets::keeper::Lessor;
 use crate::session::link::{self, Finder, Link, frame};
 use farshore_types::zone::ZoneId;
 use farshore_types::{Rank, SessionInfo};
@@ -75,6 +76,7 @@ impl WorkerSession {
                 Ok(link) => {
                     finder.served();
                     finder.learn(&link.welcome.nodes);
+                    work.running.lessor = Lessor::new(&node, &name);
                     let end = serve(link, &mut finder, &mut work, &self, shutdown.clone()).await;
                     work.running.unlease();
                     match end {

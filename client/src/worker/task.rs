@@ -301,7 +301,7 @@ impl Tasks {
         let length = data.len() as u32;
         let put = match lease.expected_crc32c {
             // `examine` has found no object that is of use, and `fetch` has compared the new bytes with metadata (law 16).
-            Some(_) => repair::replace(&target, &name, data).await,
+            Some(_) => farshore_objects::replace(&*target.bucket, &name, data).await,
             None => repair::store(&target, &name, data, crc32c).await,
         };
         put.map_err(|error| Failed::at_target(&error))?;

@@ -3,12 +3,16 @@
 use super::dir::Directory;
 use super::secrets;
 use crate::{Error, ErrorKind};
+use farshore_client::AccessError;
+use farshore_client::internal::{ClientConfig, ClusterEndpoints, NodeKeeper};
 use farshore_macros::boxed;
 use farshore_objects::foreign::JuiceShards;
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::Uuid;
-use farshore_types::topology::{BucketSpec, RegionSpec, Topology};
+use farshore_types::topology::{BucketSpec, Credentials, NodeSpec, RegionSpec, Topology};
 use farshore_types::{BucketIdentity, BucketKind, VolumeRecord};
+use farshore_wire::tls::Identity;
+use std::path::Path;
 use std::sync::Arc;
 
 /// The identity of a region's present bucket.
@@ -22,11 +26,29 @@ pub fn identity_of(volume: &VolumeRecord, region: &str) -> BucketIdentity {
     }
 }
 
-/// Opens the bucket that is declared for a region.
+/// Opens the bucket that is declared for a region. With only a token, it is reached through the nodes.
 #[boxed]
 pub async fn open_bucket(dir: &Directory, topology: &Topology, region: &RegionSpec) -> Result<Arc<dyn Bucket>, Error> {
     let keys = secrets::of_region(dir, topology, region)?;
-    farshore_objects::open(&region.bucket.url, Some(keys)).await.map_err(|error| bucket_error(region, &error))
+    let opened = match &region.bucket.credentials {
+        Credentials::Token(file) => {
+            let keeper = keeper_of(topology, file)?;
+            farshore_objects::open_kept(&region.bucket.url, Some(keys), Default::default(), keeper).await
+        }
+        _ => farshore_objects::open(&region.bucket.url, Some(keys)).await,
+    };
+    opened.map_err(|error| bucket_error(region, &error))
+}
+
+/// The nodes of the one volume that a token's topology has.
+fn keeper_of(topology: &Topology, token: &Path) -> Result<Arc<NodeKeeper>, Error> {
+    let endpoints = |region: &RegionSpec| ClusterEndpoints {
+        region: region.name.clone(),
+        nodes: region.nodes.iter().map(NodeSpec::address).collect(),
+    };
+    let (identity, clusters) =
+        (Identity::of_token_file(token).map_err(AccessError::from)?, topology.clusters().map(endpoints).collect());
+    Ok(NodeKeeper::of(&ClientConfig::new(identity, &topology.volumes()[0].name, "", clusters, vec![])))
 }
 
 /// Opens the same bucket as JuiceFS sees it.

@@ -15,7 +15,7 @@ use futures::future::join_all;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// Name of the check that finds the keys. Nodes need none, so on their machines it may fail.
+/// Name of the check that finds the keys. A node serves metadata without them, so on its machine this only warns.
 pub const KEYS: &str = "keys";
 const SWAP: &str = "conditional replacement";
 /// How long one check may take.
@@ -140,6 +140,14 @@ pub async fn examine_witness(deployment: &Deployment, spec: &BucketSpec) -> Vec<
         }
     }
     report.findings
+}
+
+/// Why the nodes must carry out the requests of clients without credentials themselves; `None` if they can sign them.
+pub async fn flaw_of_signatures(bucket: &Arc<dyn Bucket>, volume: &str) -> Result<Option<&'static str>, BucketError> {
+    match [(); 2].map(|()| bucket.clone().locate(&leftovers::new_probe(volume))) {
+        [Some(one), Some(other)] => one.check_signatures(&other).await,
+        _ => Ok(Some("nodes sign no requests to its kind of service")),
+    }
 }
 
 /// Warns of a file that has a key twice, as after new keys were appended to it.
@@ -296,7 +304,21 @@ impl<'a> BucketCheck<'a> {
             // Google throttles the changes of one name.
             let fresh = format!("{}_race", probe.name);
             self.race("conditional writes", "write objects", check_conditions(self.bucket, &fresh)).await;
+            self.signatures().await;
         }
+    }
+
+    /// Says which way the blocks of clients without credentials take. Both are safe.
+    async fn signatures(&mut self) {
+        let found = match self.bounded(RACE_MAX, flaw_of_signatures(self.bucket, self.volume)).await {
+            _ if self.bucket.url().starts_with("file:") => {
+                "clients open the directory themselves, so its permissions decide".to_owned()
+            }
+            Ok(None) => "clients reach it directly, with the nodes' signatures".to_owned(),
+            Ok(Some(flaw)) => format!("the blocks of clients without credentials pass through the nodes, because {flaw}"),
+            Err(error) => format!("the uploads of clients without credentials pass through the nodes while this fails: {error}"),
+        };
+        self.report.add("signatures", Severity::Ok, found, "");
     }
 
     /// Returns whether the bucket keeps the condition of a new object.

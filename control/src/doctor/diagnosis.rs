@@ -196,11 +196,8 @@ async fn ask(client: &AdminClient, member: NodeInRegion<'_>) -> Vec<SourcedFindi
         }
     }
     for finding in report.findings.iter_mut().filter(|finding| finding.check == bucket::KEYS) {
-        finding.severity = Severity::Unknown;
-        finding.mend = format!(
-            "a node needs credentials only for backups and a witness; run `farshore doctor` on a machine in {} that has them",
-            member.region.name
-        );
+        finding.severity = Severity::Warning;
+        finding.mend = format!("give the host of {name} these credentials; without them it cannot sign the requests of clients");
     }
     report.findings.into_iter().map(|finding| SourcedFinding { from: name.clone(), finding }).collect()
 }

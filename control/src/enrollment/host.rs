@@ -73,12 +73,12 @@ impl Host {
         self.secret(volume).map_or(Ok(()), |_| std::fs::remove_file(&path)).map_err(|error| io_error("remove", &path, &error))
     }
 
-    /// Removes the token files that this host has made. They have the credentials of the buckets.
+    /// Removes the token files that this host has made.
     pub fn remove_tokens(&self) -> Result<(), Error> {
         self.tokens.keys().try_for_each(|volume| self.remove_token(volume))
     }
 
-    /// Writes the present nodes and the credentials of all buckets into the token files, so that a later copy reaches all regions.
+    /// Writes the present nodes into the token files, so that a later copy reaches all regions.
     pub(super) fn renew_tokens(&self, deployment: &Deployment) -> Result<(), Error> {
         for volume in deployment.topology.volumes() {
             let (Some(secret), path) = (self.secret(&volume.name), self.token_path(&volume.name)) else { continue };

@@ -61,20 +61,12 @@ impl Issuer {
         Ok(inputs)
     }
 
-    /// The files of writers and of readers. Where no credentials are known that can only read, readers get those of writers.
+    /// The files of writers and of readers.
     fn templates(&self) -> Result<[TokenFile; 2], Status> {
         let mut options = self.writers.clone();
         (options.credentials, options.name) = (reread(&options.credentials)?, Some("claims".to_owned()));
         let read_write = self.deployment.token_template(&options).map_err(status)?;
-        options.credentials.splice(..0, reread(&self.readers)?);
-        let regions = self.deployment.topology.regions().iter().filter(|region| region.bucket.embedded.is_none());
-        for region in regions {
-            let keys =
-                read_write.buckets.iter().find(|keys| keys.url == region.bucket.url.to_string()).and_then(|it| it.keys.as_ref());
-            let keys = keys.and_then(|text| Credentials::from_text(text, "".as_ref()).ok());
-            options.credentials.extend(keys.map(|keys| (region.name.clone(), keys)));
-        }
-        options.access = Access::ReadOnly;
+        (options.credentials, options.access) = (reread(&self.readers)?, Access::ReadOnly);
         Ok([read_write, self.deployment.token_template(&options).map_err(status)?])
     }
 

@@ -257,6 +257,7 @@ fn config_of(deployment: &Deployment, this_node: NodeInRegion<'_>, id: NodeId, d
     let (audit, scrub, deployment, files) = (volume.audit, volume.scrub, deployment.clone(), directory.clone());
     let companion: BackgroundTask = Arc::new(move |node: Arc<farshore_primary::Node>| {
         node.set_scrub(scrub);
+        node.set_keeper(crate::keeper::of(&deployment, &node.config.name));
         let owner = crate::owner::run(deployment.clone(), node.clone(), Place::enter(node.clone(), &files));
         Box::pin(join(owner, crate::backup::upload::run(deployment.clone(), node)).map(drop))
     });

@@ -9,6 +9,7 @@ mod bucket_witness;
 mod declared;
 mod group;
 mod groups;
+mod keeper;
 mod layout;
 mod owner;
 mod place;
@@ -56,7 +57,7 @@ pub struct RunConfig {
 }
 
 /// A task that runs as long as the node, for work on buckets, which consensus cannot reach. [`configure`] makes the one that
-/// writes the backups and looks for copies of the cluster.
+/// writes the backups, looks for copies of the cluster, and lets the node sign requests for clients.
 pub type BackgroundTask = Arc<dyn Fn(Arc<Node>) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The node did not start, or stopped by itself.

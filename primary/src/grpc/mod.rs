@@ -1,6 +1,7 @@
 //! gRPC for a node: one listener with four services for all its groups, and the connections to its peers. A group itself uses only channels.
 
 mod host;
+mod keeper;
 mod query_stream;
 mod routes;
 mod services;

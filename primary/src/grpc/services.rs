@@ -386,6 +386,15 @@ impl admin_server::Admin for NodeService {
     }
 }
 
+#[tonic::async_trait]
+impl v1::keeper_server::Keeper for NodeService {
+    async fn ask(&self, request: Request<v1::KeeperRequest>) -> Result<Response<v1::KeeperReply>, Status> {
+        let (caller, request) = (Caller::of(&request)?, request.into_inner());
+        let (Group { node, .. }, principal) = self.authenticate(caller, request.header.as_ref())?;
+        super::keeper::answer(node, principal, request).await.map(Response::new)
+    }
+}
+
 impl NodeService {
     /// The group that a call is for, and who the caller is there.
     fn authenticate(&self, caller: Caller, header: Option<&v1::Header>) -> Result<(Group, Result<Principal, String>), Status> {

@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub mod audit;
+pub mod block_rights;
 pub(crate) mod cache_groups;
 pub mod ingress;
 pub(crate) mod merges;

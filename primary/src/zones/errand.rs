@@ -182,6 +182,7 @@ impl Errand {
                 self.read_proven(|kv| farshore_meta::premise_holds(kv, session, top, &premise)).await.map(Answer::Whether)
             }
             Request::RemovedFrom(ino) => self.read_proven(|kv| farshore_meta::removed_from(kv, ino)).await.map(Answer::Top),
+            Request::Claim(slice, claim) => self.weigh(slice, claim).await.map(Answer::Bytes),
             Request::Index => Ok(Answer::Index(self.header.index)),
             Request::AreAnnounced(tops) => {
                 let open = self.read_proven(farshore_meta::unannounced).await?;

@@ -1,16 +1,18 @@
 //! What the leaders of one cluster's zones tell each other. The order of the variants is part of the wire format.
 
 use super::boundaries::Gap;
+use super::claims::Claim;
 use super::loans::{BlockRequest, BlockStates};
 use crate::handover::history::Evidence;
 use crate::replicate::owners::{Owners, Search};
 use farshore_meta::{CargoCursor, CargoPage, HeldBranch, Place, Prepared, SnapshotProgress, Statements, Subdirectories, Way};
 use farshore_types::zone::{Cut, Measure, MoveChange, NumberedOrder, Premise, Weight, ZoneChange, ZoneId};
 use farshore_types::{
-    BlockKey, Freeze, Ino, Lineage, LocalTime, LogIndex, Rank, RegionId, Role, SessionId, Slot, TokenId, VolumeRecord,
+    BlockKey, Freeze, Ino, Lineage, LocalTime, LogIndex, Rank, RegionId, Role, SessionId, SliceId, Slot, TokenId, VolumeRecord,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Call {
@@ -106,6 +108,7 @@ pub(crate) enum Request {
     IsPinned(Ino),
     /// Is answered like `TopAbove`.
     RemovedFrom(Ino),
+    Claim(SliceId, Claim),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -137,6 +140,8 @@ pub(crate) enum Answer {
     /// With the inode at which the next page begins.
     Sample(Vec<Way>, Option<Ino>),
     Goal(Cut),
+    /// Of a slice.
+    Bytes(Vec<Range<u32>>),
 }
 
 /// What a zone of the primary must commit before its next entry.

@@ -17,6 +17,7 @@
 mod answers;
 mod balance;
 mod board;
+pub(crate) mod claims;
 mod copies;
 pub(crate) mod errand;
 mod errands;

@@ -1,6 +1,7 @@
 //! A dispatcher's figures for the leader and operators, and the controls by which operators steer it.
 
 use super::Dispatcher;
+use crate::leases::LeaseTarget;
 use crate::ledger::deletions::deletable;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{BlockKey, LocalTime, Reason, SessionId, TaskId};
@@ -40,6 +41,16 @@ impl Dispatcher {
     /// The worker that holds a task, and the lease's deadline. `None` if the task has ended.
     pub fn holder(&self, task: TaskId) -> Option<(SessionId, LocalTime)> {
         self.lease_table.get(task).map(|grant| (grant.worker, grant.deadline))
+    }
+
+    /// Whether a worker has a lease on the deletion of a block.
+    pub fn is_deleting(&self, block: BlockKey) -> bool {
+        self.lease_table.is_leased(LeaseTarget::Delete(block))
+    }
+
+    /// Whether a worker has a lease on the copy or the repair of a block.
+    pub fn is_copying(&self, block: BlockKey) -> bool {
+        [LeaseTarget::Copy(block), LeaseTarget::Straggler(block)].into_iter().any(|target| self.lease_table.is_leased(target))
     }
 
     /// The number of blocks whose last copy failed, by reason. Only this leader knows it, and it counts at most 65,536 blocks.

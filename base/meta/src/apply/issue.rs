@@ -33,6 +33,12 @@ impl IssuedRange {
     }
 }
 
+/// Whether a session has got this id, and may still commit it.
+pub fn is_issued_to(kv: &dyn KvRead, session: SessionId, id: SliceId) -> Result<bool, StorageError> {
+    let row = kv.scan(Space::Shared, &key::issued(session, id), Some(&key::issued_all(session).end()))?.next().transpose()?;
+    Ok(row.map(IssuedRange::read).transpose()?.is_some_and(|range| range.first <= id.0))
+}
+
 /// The slice ids that one state has issued, and those that sessions may still commit.
 pub struct IssuedSlices {
     header: Header,

@@ -71,7 +71,7 @@ pub use content::MAX_COMMIT_SLICES;
 pub use control::{MAX_SESSION_TEXT, MAX_SESSIONS};
 pub use handover::{dismissal, dismissed, last_sequences};
 pub use imports::has_imports;
-pub use issue::{IssuedSlices, MAX_ALLOC_SLICES};
+pub use issue::{IssuedSlices, MAX_ALLOC_SLICES, is_issued_to};
 pub use jobs::WORK_BUDGET;
 pub use journal::MAX_JOURNALS;
 pub use lease::{MAX_ALLOC_INOS, MAX_RELEASED_LEASES};

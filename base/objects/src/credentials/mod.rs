@@ -49,12 +49,21 @@ impl KeyKind {
     }
 }
 
+/// When a [`crate::keeper::Keeper`] stands in for credentials.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Keeping {
+    Never,
+    IfRefused,
+    Always,
+}
+
 /// How a client authenticates to a bucket.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     keys: Option<(String, String)>,
     kind: KeyKind,
     is_anonymous: bool,
+    pub(crate) keeping: Keeping,
     /// Accompanies temporary keys.
     session_token: Option<String>,
     /// The file that the keys were read from.
@@ -88,6 +97,7 @@ impl Credentials {
             keys: None,
             kind: KeyKind::Pair,
             is_anonymous: false,
+            keeping: Keeping::Never,
             session_token: None,
             file: None,
             reader: None,
@@ -100,13 +110,28 @@ impl Credentials {
         Credentials { is_anonymous: true, ..Credentials::chain() }
     }
 
+    /// No credentials, because the volume's nodes keep them. Only [`crate::open_kept`] takes these.
+    pub fn kept() -> Credentials {
+        Credentials { keeping: Keeping::Always, ..Credentials::chain() }
+    }
+
+    /// These credentials, for which the volume's nodes stand in while the bucket refuses them.
+    pub fn or_kept(self) -> Credentials {
+        Credentials { keeping: Keeping::IfRefused, ..self }
+    }
+
+    /// Whether these are [`Credentials::kept`].
+    pub fn is_kept(&self) -> bool {
+        self.keeping == Keeping::Always
+    }
+
     pub fn is_anonymous(&self) -> bool {
         self.is_anonymous
     }
 
     /// Whether the cloud SDK's own credential chain is used.
     pub fn is_chain(&self) -> bool {
-        self.keys.is_none() && !self.is_anonymous
+        self.keys.is_none() && !self.is_anonymous && !self.is_kept()
     }
 
     pub fn kind(&self) -> &KeyKind {
@@ -274,6 +299,7 @@ impl fmt::Debug for Credentials {
         match &self.keys {
             Some((access, _)) => write!(f, "Credentials(access key {access}, secret hidden)"),
             None if self.is_anonymous => f.write_str("Credentials(anonymous)"),
+            None if self.is_kept() => f.write_str("Credentials(kept by the nodes)"),
             None => f.write_str("Credentials(chain)"),
         }
     }

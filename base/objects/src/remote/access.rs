@@ -85,6 +85,13 @@ impl Access {
         Err(self.refused(&signer, error, why, clock_retry).await)
     }
 
+    /// The client whose keys a request would try first.
+    pub async fn first(&self) -> Arc<dyn Service> {
+        self.keys.present().await;
+        self.adopt().await;
+        self.lock().order(Instant::now()).swap_remove(0).service
+    }
+
     /// Makes a client for the latest keys if they are new. Reads the keys under the lock, so that a slow caller cannot restore older keys.
     async fn adopt(&self) {
         let mut adopted = self.adopted.lock().await;

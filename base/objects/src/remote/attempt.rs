@@ -85,9 +85,9 @@ impl Target<'_> {
     }
 
     /// The error for an object that must be brought back from an archive before it can be read. `restore` says how.
-    pub fn archived(self, detail: &str, restore: &'static str) -> Failure {
+    pub fn archived(self, detail: &str, restore: &str) -> Failure {
         let (bucket, object) = (self.bucket.to_owned(), self.object.to_owned());
-        Failure::Final(BucketError::Archived { bucket, object, detail: detail.to_owned(), restore })
+        Failure::Final(BucketError::Archived { bucket, object, detail: detail.to_owned(), restore: restore.to_owned() })
     }
 
     /// The error after a silence.

@@ -16,8 +16,8 @@ static PROBE: Bytes = Bytes::from_static(b"Farshore tests how this service copie
 /// The place of an object at a service, whether the object exists or not.
 #[derive(Debug)]
 pub struct Located {
-    bucket: PlainBucket,
-    name: String,
+    pub(super) bucket: PlainBucket,
+    pub(super) name: String,
 }
 
 impl Located {
@@ -27,7 +27,7 @@ impl Located {
         matches!(located.url().kind(), BucketKind::S3 | BucketKind::Gcs).then_some(located)
     }
 
-    fn url(&self) -> &BucketUrl {
+    pub(super) fn url(&self) -> &BucketUrl {
         &self.bucket.remote.address
     }
 

@@ -11,8 +11,10 @@
 
 mod access;
 mod attempt;
+mod bearer;
 pub(crate) mod connector;
 mod http;
+pub(crate) mod kept;
 mod line;
 mod located;
 mod mtime;
@@ -23,6 +25,7 @@ mod plain;
 mod plain_listing;
 mod rotation;
 mod service;
+mod signing;
 pub mod watch;
 
 pub use attempt::{Failure, Refusal, Target, causes};

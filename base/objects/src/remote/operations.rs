@@ -34,7 +34,7 @@ pub fn bucket(
 }
 
 pub(super) struct RemoteBucket {
-    access: Access,
+    pub access: Access,
     pub address: BucketUrl,
     prefix: String,
     url: String,

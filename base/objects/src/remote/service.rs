@@ -1,6 +1,7 @@
 //! The trait that each SDK implements, and the values that pass through it.
 
 use super::{Failure, OwnSum, Target, TimeFormat};
+use crate::keeper::Presigned;
 use crate::parts::PartSums;
 use crate::{Credentials, LifecycleRule, ObjectMeta, OldVersions, Retention, Tag};
 use async_trait::async_trait;
@@ -9,6 +10,7 @@ use farshore_types::Timestamp;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::SystemTime;
 use tokio::sync::mpsc::Receiver;
 
 /// An SDK's client for one bucket, with one set of keys. Each call is one attempt, and runs in its caller's task.
@@ -43,6 +45,16 @@ pub trait Service: Send + Sync + 'static {
     }
 
     async fn delete(&self, target: Target<'_>) -> Result<(), Failure>;
+
+    /// Signs a GET, or a PUT that creates an object with these checksums, as of the time `at`. `None` if this kind of service signs none.
+    async fn presign(
+        &self,
+        _target: Target<'_>,
+        _upload: Option<&PartSums>,
+        _at: SystemTime,
+    ) -> Result<Option<Presigned>, Failure> {
+        Ok(None)
+    }
 
     /// Lists one page of the keys that begin with the target's key, in the service's order. For the names of blocks that is byte order.
     async fn list(&self, target: Target<'_>, listing: Listing<'_>) -> Result<Listed, Failure>;

@@ -14,9 +14,11 @@ mod failure;
 mod headers;
 mod lifecycle;
 mod multipart;
+mod presign;
 mod region;
 mod transport;
 
+use crate::keeper::Presigned;
 use crate::parts::PartSums;
 use crate::remote::paced::Paced;
 use crate::remote::{
@@ -42,6 +44,7 @@ use region::Regional;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
+use std::time::SystemTime;
 
 /// The end of the name of each of Amazon's directory buckets.
 const DIRECTORY_BUCKET: &str = "--x-s3";
@@ -182,6 +185,10 @@ impl Service for S3 {
         request.send().await.map(drop).map_err(|error| target.failure(&error))
     }
 
+    async fn presign(&self, target: Target<'_>, upload: Option<&PartSums>, at: SystemTime) -> Result<Option<Presigned>, Failure> {
+        self.presign_request(target, upload, at).await.map(Some)
+    }
+
     /// A page may be empty and still not the last one, for example where it holds only markers of deleted objects.
     async fn list(&self, target: Target<'_>, listing: Listing<'_>) -> Result<Listed, Failure> {
         if self.url.is_cloud() && self.url.bucket().ends_with(DIRECTORY_BUCKET) {
@@ -261,7 +268,7 @@ fn bytes(length: Option<i64>) -> u64 {
 }
 
 /// The tier of a storage class. `GLACIER_IR` is read at once.
-fn tier_of(class: Option<&str>) -> Tier {
+pub(crate) fn tier_of(class: Option<&str>) -> Tier {
     if matches!(class, Some("GLACIER" | "DEEP_ARCHIVE")) { Tier::Archived } else { Tier::Online }
 }
 

@@ -3,7 +3,6 @@
 use farshore_live::load::write_durably;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Caller, Mount, MountSpec, World, WorldOptions, fuse, process, wait_for};
-use farshore_objects::{BucketError, BucketUrl, Credentials};
 use farshore_types::{ErrorKind, Ino, NewNode, Op, Query, QueryReply};
 use farshore_wire::admin::AdminCall;
 use farshore_wire::dial::{self, Dialer};
@@ -110,7 +109,6 @@ fn every_mode_subdirectory_and_address_is_checked_in_both_regions() {
     an_expiry_ends_open_sessions_in_both_regions(&world, &addresses);
     certificates_are_brought_along_and_renewed(&world);
     a_revoked_token_cannot_fill_a_node(&world, &addresses[0]);
-    a_read_only_token_cannot_write_to_a_bucket(&world);
     another_user_gets_nothing(&world);
     assert!(!world.dir().join("nodes/use-a/audit").exists(), "without `audit`, nothing of all this is recorded");
 }
@@ -222,19 +220,6 @@ fn a_revoked_token_cannot_fill_a_node(world: &World, address: &str) {
     };
     assert!(is_answered(&valid, 4_000_000) && is_answered(&revoked, 1000) && !is_answered(&revoked, 4_000_000));
     assert_eq!(reader.refusal(), None);
-}
-
-fn a_read_only_token_cannot_write_to_a_bucket(world: &World) {
-    let bucket = TokenFile::read(&file_of(world, "brief")).unwrap().buckets.remove(0);
-    let keys = Credentials::parse(&bucket.keys.unwrap(), "token".as_ref()).unwrap();
-    let file = world.blocks(PRIMARY).into_values().next().unwrap();
-    let name = file.strip_prefix(world.bucket_dir(PRIMARY)).unwrap().to_str().unwrap().trim_end_matches('=').to_owned();
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let bucket = farshore_objects::open(&BucketUrl::parse(&bucket.url).unwrap(), Some(keys)).await.unwrap();
-        bucket.get(&name).await.unwrap();
-        assert!(matches!(bucket.delete(&name).await, Err(BucketError::Denied { .. })));
-        assert!(matches!(bucket.put_replace(&name, "other".into()).await, Err(BucketError::Denied { .. })));
-    });
 }
 
 /// The user `nobody` has the program and the topology, and makes an authority with the world's name.

@@ -40,6 +40,7 @@ mod jobs;
 mod journals;
 mod juicefs;
 mod keeping;
+mod kept_keys;
 mod kills;
 mod kubernetes;
 mod lag;

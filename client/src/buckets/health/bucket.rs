@@ -60,7 +60,7 @@ impl ObservedBucket {
 fn failure(error: &BucketError, of_identity: bool) -> Option<&'static str> {
     match error {
         BucketError::NotFound { .. } if of_identity => Some(EMPTIED),
-        BucketError::NotFound { .. } | BucketError::Conflict { .. } => None,
+        BucketError::NotFound { .. } | BucketError::Conflict { .. } | BucketError::Withheld { .. } => None,
         BucketError::Unreachable { .. } => Some(super::UNREACHABLE),
         BucketError::Throttled { .. } => Some("throttled"),
         BucketError::Denied { .. } | BucketError::Expired { .. } => Some("denied"),

@@ -27,7 +27,7 @@ fn two() -> Stores {
             vec![],
         )
     };
-    Stores::with(vec![site("one"), site("two")], &counters, &config)
+    Stores::with(vec![site("one"), site("two")], &counters, &config, NodeKeeper::of(&config))
 }
 
 #[tokio::test]

@@ -99,6 +99,13 @@ impl Session {
     }
 }
 
+impl crate::session::Session {
+    /// The id of the current session, once zone 0 has welcomed it.
+    pub(crate) fn id(&self) -> Option<SessionId> {
+        self.common.lead.borrow().anchor.map(|anchor| anchor.session)
+    }
+}
+
 impl Driver {
     pub(in crate::session) fn announce_welcome(&self, welcome: &v1::Welcome) {
         let (common, rank, count) = (&self.shared.common, link::rank(welcome), count_of(&welcome.zones));

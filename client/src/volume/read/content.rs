@@ -205,12 +205,13 @@ impl Volume {
         if let [Fragment { block, inside, length: all, .. }] = fragments
             && *all as usize == length
         {
-            return self.blocks.read(*block, *inside..inside + all, access).await.map_err(|error| (*block, error));
+            let range = *inside..inside + all;
+            return self.blocks.read_needed((*block, range.clone()), [range], access).await.map_err(|error| (*block, error));
         }
         let wanted: Vec<BlockRead<'_>> = by_block(fragments).collect();
         let read = |(number, of): (usize, &BlockRead<'_>)| {
-            let (blocks, block, range) = (self.blocks.clone(), of.block, of.range.clone());
-            async move { (number, blocks.read(block, range, access).await) }
+            let (blocks, bytes, needed) = (self.blocks.clone(), (of.block, of.range.clone()), of.needed());
+            async move { (number, blocks.read_needed(bytes, needed, access).await) }
         };
         let reads: Vec<_> = wanted.iter().enumerate().map(read).collect();
         let mut reads = futures::stream::iter(reads).buffer_unordered(PARALLEL_MAX);

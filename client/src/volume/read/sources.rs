@@ -58,6 +58,7 @@ impl Volume {
             }
         }
         let sources = Arc::new(sources?);
+        self.uploads.stores().keeper.learn_sources(slice, &sources);
         self.sources.0.insert(slice, sources.clone());
         Some(sources)
     }
@@ -87,8 +88,9 @@ impl Volume {
             let wanted: Vec<BlockRead<'_>> = by_block(&level).collect();
             let read = |(number, of): (usize, &BlockRead<'_>)| {
                 let (blocks, block, range) = (self.blocks.clone(), of.block, of.range.clone());
+                let needed = of.needed();
                 let is_skipped = skips_failed && self.sources.0.contains_key(&block.key.slice);
-                async move { (number, if is_skipped { None } else { blocks.read(block, range, access).await.ok() }) }
+                async move { (number, if is_skipped { None } else { blocks.read_needed((block, range), needed, access).await.ok() }) }
             };
             let reads: Vec<_> = wanted.iter().enumerate().map(read).collect();
             let mut reads = futures::stream::iter(reads).buffer_unordered(PARALLEL_MAX);

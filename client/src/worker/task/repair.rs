@@ -48,17 +48,6 @@ pub(super) async fn is_spoiled(site: &Site, name: &str, expected: u32) -> bool {
     }
 }
 
-/// Replaces an object by bytes from another bucket. Azure does not overwrite an archived blob, so that one is deleted first.
-pub(super) async fn replace(target: &Site, name: &str, data: Bytes) -> Result<(), BucketError> {
-    match target.bucket.put_replace(name, data.clone()).await {
-        Err(BucketError::Archived { .. }) => {
-            target.bucket.delete(name).await?;
-            target.bucket.put_replace(name, data).await
-        }
-        stored => stored,
-    }
-}
-
 /// Stores a block. The target verifies the checksum, or compares it with that of the object which it has. An object that should have this
 /// very checksum is replaced if it is archived, or if the service has copied it from a damaged source.
 pub(super) async fn store(target: &Site, name: &str, data: Bytes, crc32c: u32) -> Result<(), BucketError> {
@@ -71,7 +60,7 @@ pub(super) async fn store(target: &Site, name: &str, data: Bytes, crc32c: u32) -
         Err(BucketError::Archived { .. }) => target.bucket.head(name).await?.crc32c == Some(crc32c),
         _ => false,
     };
-    if is_useless { replace(target, name, data).await } else { stored.map(drop) }
+    if is_useless { farshore_objects::replace(&*target.bucket, name, data).await } else { stored.map(drop) }
 }
 
 /// Asks for the tiers that a listing leaves open.

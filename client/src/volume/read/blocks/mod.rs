@@ -18,6 +18,7 @@ mod fetch;
 mod foreign;
 mod framed;
 mod parts;
+mod pieces;
 mod remote;
 mod reported;
 mod retry;
@@ -78,6 +79,9 @@ pub(crate) enum BlockError {
     /// Every bucket answered, and none has the block.
     #[error("no bucket has it")]
     Absent,
+    /// [`Blocks::read_pieces`] reads it.
+    #[error("the token may read only a part of it")]
+    Withheld,
     /// A bucket that may have the block has stopped answering only recently, so a retry may succeed.
     #[error("{0}")]
     Unanswered(String),
@@ -89,7 +93,7 @@ pub(crate) enum BlockError {
 impl BlockError {
     /// Whether a bucket or its network link may have failed. Such an error lowers the concurrency limit.
     fn is_break(&self) -> bool {
-        *self != BlockError::Absent
+        !matches!(self, BlockError::Absent | BlockError::Withheld)
     }
 }
 
@@ -130,6 +134,7 @@ pub(crate) struct Blocks {
     decoded: BlockMemory,
     parts: Arc<Parts>,
     trailers: framed::Trailers,
+    pieces: pieces::KnownPieces,
     disk: Option<Arc<BlockCache>>,
     running: Mutex<HashMap<(BlockRef, Origin), Fetch<Bytes>>>,
     ahead: Arc<Slots>,
@@ -154,8 +159,22 @@ impl Blocks {
         let remote = Arc::new(Remote::new(stores, group, session, counters));
         let (parts, trailers, ahead) = (Parts::new(remote.clone()), framed::trailers(), Slots::new(AHEAD_MAX));
         let (disk_lookups, queued) = (Arc::new(Semaphore::new(DISK_LOOKUPS_MAX)), Semaphore::new(QUEUED_MAX));
-        let (running, budgets) = Default::default();
-        Arc::new(Blocks { codec, remote, memory, decoded, parts, trailers, disk, running, ahead, disk_lookups, queued, budgets })
+        let ((running, budgets), pieces) = (Default::default(), pieces::known());
+        Arc::new(Blocks {
+            codec,
+            remote,
+            memory,
+            decoded,
+            parts,
+            trailers,
+            pieces,
+            disk,
+            running,
+            ahead,
+            disk_lookups,
+            queued,
+            budgets,
+        })
     }
 
     pub fn group(&self) -> Option<&Arc<Group>> {
@@ -195,6 +214,22 @@ impl Blocks {
     /// Drops a block from memory. The disk cache keeps it.
     pub fn drop_from_memory(&self, block: &BlockRef) {
         self.memory.remove(block);
+    }
+
+    /// Reads the `range` of a block. Only its `needed` bytes are certain to be the block's, since the token may not reach those between.
+    pub async fn read_needed(
+        self: &Arc<Self>,
+        (block, range): (BlockRef, Range<u32>),
+        needed: impl Into<Vec<Range<u32>>>,
+        access: Access,
+    ) -> Result<Bytes, BlockError> {
+        if !self.pieces.contains_key(&block) {
+            match self.read(block, range.clone(), access).await {
+                Err(BlockError::Withheld) => {}
+                read => return read,
+            }
+        }
+        self.read_pieces(block, range, needed.into()).await
     }
 
     /// Reads bytes of a block.
@@ -292,7 +327,7 @@ impl Blocks {
     /// Reads a block into memory before a reader asks for it: from the disk cache, from the group, or from a bucket once a slot is free.
     /// Never waits. Before a fetch it calls `begin`, which returns a guard to keep meanwhile, or `None` if the block is no longer wanted.
     pub fn read_ahead(self: &Arc<Self>, block: BlockRef, begin: impl FnOnce() -> Option<Arc<()>> + Send + 'static) {
-        if self.memory.get(&block).is_some() {
+        if self.memory.get(&block).is_some() || self.pieces.contains_key(&block) {
             return;
         }
         let Ok(permit) = self.disk_lookups.clone().try_acquire_owned() else { return };

@@ -15,6 +15,7 @@ use farshore_objects::Transfer;
 use futures::future::{BoxFuture, Shared};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -78,6 +79,18 @@ impl Remote {
         self.fetch(block, Some(wanted)).await
     }
 
+    /// Fetches what the token may read of a block that is [`BlockError::Withheld`].
+    pub async fn pieces(&self, block: &BlockRef, needed: &[Range<u32>]) -> Result<(Vec<Range<u32>>, Bytes), BlockError> {
+        let (known, mut missed) = (self.stores.in_order(), Missed::default());
+        for (position, site) in Vec::from_iter(for_reading(&known)) {
+            match site.get_pieces(&*self.stores.keeper, block, needed).await {
+                Ok(pieces) => return Ok(pieces),
+                Err(error) => self.record_miss(&mut missed, (position, site), block, error),
+            }
+        }
+        Err(missed.into_error())
+    }
+
     async fn fetch(&self, block: &BlockRef, parts: Option<&Wanted>) -> Result<Option<Bytes>, BlockError> {
         let missed = match self.ask_in_turn(block, parts).await {
             Ok(data) => return Ok(data),
@@ -127,6 +140,7 @@ impl Remote {
                     }
                     return Ok(data);
                 }
+                Err(SiteError::Withheld) => return Err(Missed { is_withheld: true, ..Missed::default() }),
                 Err(error) => {
                     silent.retain(|of| *of != position);
                     self.record_miss(&mut missed, (position, &known[position]), block, error);
@@ -165,6 +179,7 @@ impl Remote {
                 }
                 text
             }
+            SiteError::Withheld => BlockError::Withheld.to_string(),
             SiteError::Failed(text) => text,
         };
         missed.failures.push(format!("{}: {why}", site.region));
@@ -193,6 +208,8 @@ fn demote(site: &Arc<Site>, block: &BlockRef) {
 /// Why the buckets have not given a block.
 #[derive(Debug, Default)]
 struct Missed {
+    /// No bucket would give the whole block to this token.
+    is_withheld: bool,
     /// The first bucket has answered that it does not have the block.
     first_lacks_it: bool,
     /// A bucket that may have the block will probably answer soon.
@@ -206,6 +223,7 @@ impl Missed {
     fn into_error(self) -> BlockError {
         let why = self.failures.join("; ");
         match (self.failures.is_empty(), self.comes_soon) {
+            _ if self.is_withheld => BlockError::Withheld,
             (true, _) => BlockError::Absent,
             (false, true) => BlockError::Unanswered(why),
             (false, false) => BlockError::Failed(why),

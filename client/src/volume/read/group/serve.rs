@@ -138,6 +138,7 @@ impl Server {
             }
             Action::Keep => only(match self.blocks.keep_here(block, &self.keeping, KEEP_WITHIN).await {
                 Ok(was_cached) => Reply::Done { was_cached },
+                Err(NotKept::Unreadable(withheld @ BlockError::Withheld)) => Reply::Failed(withheld.to_string()),
                 Err(NotKept::Unreadable(BlockError::Absent)) => Reply::Absent,
                 Err(
                     NotKept::Unreadable(BlockError::Failed(mut why) | BlockError::Unanswered(mut why))

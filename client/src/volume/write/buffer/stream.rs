@@ -50,7 +50,8 @@ impl SliceStream {
 }
 
 impl Uploads {
-    /// Deletes objects that this client has made, and whose commit was refused or never sent. They stay if the bucket does not answer.
+    /// Deletes objects that this client has made, and whose commit was refused or never sent. They stay for the full sync if the bucket does
+    /// not answer, or if the client has no credentials for it.
     pub async fn withdraw(&self, created: &[BlockKey]) {
         for block in created {
             if let Err(error) = self.stores().first().delete(block).await {

@@ -14,6 +14,7 @@ use super::pressure::Pressure;
 use super::progress::{Progress, UploadFailureKind};
 use crate::backoff;
 use crate::buckets::concurrency::Slot;
+use crate::buckets::keeper::UPLOADER;
 use crate::buckets::limits::Limiter;
 use crate::buckets::stores::Stores;
 use crate::error::FsError;
@@ -342,7 +343,8 @@ impl Uploads {
         let key = BlockKey { slice: issued.id, index, size: data.len() as u32 };
         let stored = self.encode(upload, key, data).await?;
         let block = BlockRef { key, crc32c: crc32c::crc32c(&stored), stored_length: stored.len() as u32 };
-        let outcome = self.watched(slot, acked_max, first.put(slot, &key, stored.clone(), block.crc32c)).await?;
+        let put = UPLOADER.scope(self.session.id(), first.put(slot, &key, stored.clone(), block.crc32c));
+        let outcome = self.watched(slot, acked_max, put).await?;
         upload.created.locked().extend((outcome == PutOutcome::Created).then_some(key));
         if self.options.cache_whole || key.size < self.block_size {
             self.cache.remember(block, &stored);

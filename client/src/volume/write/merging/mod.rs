@@ -20,7 +20,7 @@ use crate::session::OpError;
 use crate::volume::Volume;
 use crate::volume::connect::write_options;
 use crate::volume::names::entries::unexpected;
-use crate::volume::read::blocks::BlockError;
+use crate::volume::read::blocks::{Access, BlockError};
 use bytes::{Bytes, BytesMut};
 use farshore_macros::boxed;
 use farshore_types::zone::ZoneId;
@@ -253,7 +253,8 @@ impl Volume {
             start += range.length as usize;
         }
         let read = |(block, ranges): (BlockRef, Vec<CopyRange>)| async move {
-            Ok::<_, BlockError>((self.blocks.get(block).await?, ranges))
+            let needed = Vec::from_iter(ranges.iter().map(|range| range.inside as u32..(range.inside + range.length) as u32));
+            Ok::<_, BlockError>((self.blocks.read_needed((block, 0..block.key.size), needed, Access::Sequential).await?, ranges))
         };
         let mut blocks = futures::stream::iter(by_block).map(read).buffer_unordered(PARALLEL_MAX);
         while let Some((data, ranges)) = blocks.try_next().await? {

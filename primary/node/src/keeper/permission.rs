@@ -1,0 +1,69 @@
+//! Finds out what a call of a client without credentials is about, and whether its token allows it.
+
+use super::{refusal, undecided};
+use farshore_objects::BucketError;
+use farshore_objects::keeper::{Call, Ground, Operation, Reply};
+use farshore_primary::block_rights::BlockRights;
+use farshore_types::{BlockKey, BucketIdentity, RegionId, VolumeRecord};
+use std::ops::Range;
+
+pub(super) enum Permission {
+    AsAsked,
+    /// Only these bytes of a block may be read, which the node must cut out.
+    Pieces(BlockKey, Vec<Range<u32>>),
+    /// An object may be replaced, but only by the block with this checksum.
+    Repair {
+        crc32c: u32,
+    },
+}
+
+/// `region` is that whose present bucket the call names. The error is the reply.
+pub(super) async fn of(
+    rights: &BlockRights,
+    (volume, region): (&VolumeRecord, Option<RegionId>),
+    call: &Call,
+) -> Result<Permission, Reply> {
+    let denied = || refusal(call, "the token does not allow this");
+    let name = call.object.strip_prefix(&volume.name).and_then(|rest| rest.strip_prefix('/')).ok_or_else(denied)?;
+    let (grant, block) = (rights.grant(), BlockKey::parse(name).ok());
+    // Some services resolve `..` in a name.
+    if grant.is_operator && !name.split('/').any(|part| part == "..") {
+        return Ok(Permission::AsAsked);
+    }
+    let is_allowed = match (&call.operation, block, region) {
+        (Operation::Get(_) | Operation::Head, None, _) => name == BucketIdentity::OBJECT,
+        (Operation::Get(_) | Operation::Head | Operation::Pieces { .. }, Some(block), _) => {
+            return to_read(rights, volume, block, call).await;
+        }
+        (Operation::Create { .. }, Some(block), _) => {
+            let session = if let Some(Ground::Session(session)) = call.ground { Some(session) } else { None };
+            rights.may_create(block.slice, session).await.map_err(undecided)?
+        }
+        (Operation::Replace, Some(block), Some(region)) => {
+            let crc32c = rights.repair_checksum(region, block).map_err(undecided)?;
+            return crc32c.map(|crc32c| Permission::Repair { crc32c }).ok_or_else(denied);
+        }
+        (Operation::Delete, Some(block), Some(region)) => rights.may_delete(region, block),
+        (Operation::List { .. }, ..) => grant.may_work() && name == "chunks/",
+        _ => false,
+    };
+    is_allowed.then_some(Permission::AsAsked).ok_or_else(denied)
+}
+
+async fn to_read(rights: &BlockRights, volume: &VolumeRecord, block: BlockKey, call: &Call) -> Result<Permission, Reply> {
+    let copy = if let Some(Ground::SourceOf(copy)) = call.ground { Some(copy) } else { None };
+    let pieces = rights.readable(block, volume.block_size, copy).await.map_err(undecided)?;
+    let has = |bytes: &Range<u32>| pieces.iter().any(|piece| piece.start <= bytes.start && bytes.end <= piece.end);
+    let (bucket, object) = (call.bucket.clone(), call.object.clone());
+    match &call.operation {
+        Operation::Pieces { needed, .. } if !pieces.is_empty() && needed.iter().all(has) => Ok(Permission::Pieces(block, pieces)),
+        // A node cannot cut what it cannot decrypt.
+        Operation::Get(_) | Operation::Head if has(&(0..block.size)) || (volume.encrypted && !pieces.is_empty()) => {
+            Ok(Permission::AsAsked)
+        }
+        Operation::Head if !pieces.is_empty() => Ok(Permission::Pieces(block, pieces)),
+        Operation::Get(_) if !pieces.is_empty() => Err(Reply::Failed(BucketError::Withheld { bucket, object })),
+        // The reader's list of slices may be old. This answer makes it ask for the present one.
+        _ => Err(Reply::Refused(BucketError::NotFound { bucket, object })),
+    }
+}
