@@ -23,7 +23,9 @@ pub mod credentials {
 }
 
 pub mod deployment {
-    pub use crate::deployment::{DEFAULT_TOPOLOGY, SCHEME, dir, record, rewritten, running, secrets, steps, storage, tls};
+    pub use crate::deployment::{
+        DEFAULT_TOPOLOGY, SCHEME, dir, exposed, record, rewritten, running, secrets, steps, storage, tls,
+    };
     pub use crate::setup::{bootstrap, hosts};
 }
 

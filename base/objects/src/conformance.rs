@@ -1,18 +1,27 @@
-//! The conformance suite that every bucket must pass. A failed check panics with the rule that the bucket breaks.
+//! The conformance suite that every bucket must pass. `farshore doctor --bucket URL` runs it on a user's bucket.
 //!
-//! Each check uses its own object names, so that all can run on one bucket; [`all`] runs them in turn. [`faults`] checks a bucket when its line is
-//! bad or its service busy, and [`refusals`] checks its errors when the service refuses it.
+//! Each check uses its own object names, so that all can run on one bucket. For tests, `faults` checks a bucket when its line is bad or its
+//! service busy, and `refusals` checks its errors when the service refuses it.
 
+#[cfg(feature = "test-support")]
 pub mod canned;
+#[cfg(feature = "test-support")]
 pub mod faults;
+#[cfg(feature = "test-support")]
 pub mod refusals;
+mod violation;
+
+pub use violation::Violation;
 
 use crate::parts::{PartSums, covering};
 use crate::{Bucket, BucketError, ObjectMeta, PutOutcome, Tag};
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::task::JoinSet;
+use violation::{Checked, Rule, ensure, ensure_eq};
 
 /// Concurrent writers of one name.
 const RACERS: u32 = 16;
@@ -20,7 +29,7 @@ const RACERS: u32 = 16;
 const ROUNDS: u8 = 5;
 const MIB: usize = 1 << 20;
 /// More than any service lists in one answer.
-const LISTED_OBJECTS: usize = 1_050;
+pub const LISTED_OBJECTS: usize = 1_050;
 /// Concurrent writes that prepare the listing.
 const WRITERS: usize = 16;
 /// Page size of the paged listing. It does not divide the number of objects, so the last page is not full.
@@ -41,33 +50,57 @@ pub struct Departures {
     pub replaces_absent: bool,
 }
 
-/// Runs all checks.
+impl Departures {
+    pub const ALL: Departures = Departures { names_are_paths: true, lists_by_directory: true, replaces_absent: true };
+}
+
+/// All checks by their names, to be run in turn. The largest listing has `listed` objects, which must be above 100. Without `rot`, the checks
+/// of damaged objects are left out.
+pub fn checks<'a>(
+    bucket: &'a Arc<dyn Bucket>,
+    rot: Option<Rot<'a>>,
+    listed: usize,
+    departures: Departures,
+) -> Vec<(&'static str, BoxFuture<'a, Checked>)> {
+    let plain = &**bucket;
+    let mut checks = vec![
+        ("round trip", round_trip(plain).boxed()),
+        ("large object", large_object(plain).boxed()),
+        ("ranges", ranges(plain).boxed()),
+        ("checksums of parts", parts(plain, rot).boxed()),
+        ("absent objects", absence(plain).boxed()),
+        ("existing objects", existing_objects(plain).boxed()),
+        ("replacement", replacement(plain).boxed()),
+        ("conditional replacement", conditional_replacement(plain, departures).boxed()),
+        ("race of replacements", race_of_replacements(bucket).boxed()),
+        ("wrong checksum", wrong_checksum_is_not_stored(plain).boxed()),
+        ("race of different contents", race_of_different_contents(bucket).boxed()),
+        ("race of equal contents", race_of_equal_contents(bucket).boxed()),
+        ("odd names", odd_names(plain, departures).boxed()),
+        ("listing", listing(bucket, listed, departures).boxed()),
+    ];
+    checks.extend(rot.map(|rot| ("damage", rot_is_noticed(plain, rot).boxed())));
+    checks
+}
+
+/// Runs all checks, and panics with the first rule that the bucket breaks.
+#[cfg(feature = "test-support")]
 pub async fn all(bucket: Arc<dyn Bucket>, rot: Rot<'_>) {
     all_listing(bucket, rot, LISTED_OBJECTS).await;
 }
 
-/// Runs all checks with another number of objects in the largest listing, for a service that is slow. It must be above 100.
+/// As [`all`], with fewer objects in the largest listing, for a service that is slow.
+#[cfg(feature = "test-support")]
 pub async fn all_listing(bucket: Arc<dyn Bucket>, rot: Rot<'_>, listed: usize) {
     all_except(bucket, rot, listed, Departures::default()).await;
 }
 
 /// As [`all_listing`], for a service with known departures.
+#[cfg(feature = "test-support")]
 pub async fn all_except(bucket: Arc<dyn Bucket>, rot: Rot<'_>, listed: usize, departures: Departures) {
-    round_trip(&*bucket).await;
-    large_object(&*bucket).await;
-    ranges(&*bucket).await;
-    parts(&*bucket, rot).await;
-    absence(&*bucket).await;
-    existing_objects(&*bucket).await;
-    replacement(&*bucket).await;
-    swaps(&*bucket, departures).await;
-    race_of_replacements(&bucket).await;
-    wrong_checksum_is_not_stored(&*bucket).await;
-    race_of_different_contents(&bucket).await;
-    race_of_equal_contents(&bucket).await;
-    names(&*bucket, departures).await;
-    pages(&bucket, listed, departures).await;
-    rot_is_noticed(&*bucket, rot).await;
+    for (name, check) in checks(&bucket, Some(rot), listed, departures) {
+        check.await.unwrap_or_else(|violation| panic!("{name}: {violation}"));
+    }
 }
 
 fn pattern(length: usize, seed: u8) -> Bytes {
@@ -78,39 +111,42 @@ async fn put(bucket: &dyn Bucket, name: &str, data: &Bytes) -> Result<PutOutcome
     bucket.put_new(name, data.clone(), crc32c::crc32c(data)).await
 }
 
-async fn create(bucket: &dyn Bucket, name: &str, data: &Bytes) {
-    let outcome = put(bucket, name, data).await.unwrap_or_else(|error| panic!("a new object is stored: {error}"));
-    assert_eq!(outcome, PutOutcome::Created, "{name} is new");
+async fn create(bucket: &dyn Bucket, name: &str, data: &Bytes) -> Checked {
+    let outcome = put(bucket, name, data).await.rule("a new object is stored")?;
+    ensure_eq!(outcome, PutOutcome::Created, "{name} is new");
+    Ok(())
 }
 
 /// A stored object comes back with its length and checksums, from `get` and from `head`.
-pub async fn round_trip(bucket: &dyn Bucket) {
+async fn round_trip(bucket: &dyn Bucket) -> Checked {
     for (name, length) in [("round/empty", 0), ("round/one", 1), ("round/odd", 65_537), ("round/block", 4 << 20)] {
         let data = pattern(length, 7);
-        create(bucket, name, &data).await;
-        let (found, meta) = bucket.get(name).await.expect("what was stored can be read");
-        assert!(found == data, "{name} comes back as it was stored");
-        let known = bucket.head(name).await.expect("what was stored can be looked at");
+        create(bucket, name, &data).await?;
+        let (found, meta) = bucket.get(name).await.rule("what was stored can be read")?;
+        ensure!(found == data, "{name} comes back as it was stored");
+        let known = bucket.head(name).await.rule("what was stored can be looked at")?;
         for meta in [meta, known] {
-            assert_eq!((meta.name.as_str(), meta.size), (name, length as u64));
-            assert_eq!(meta.crc32c, Some(crc32c::crc32c(&data)), "the checksum is stored with {name}");
-            assert_eq!(meta.parts, sums_of_several(&data), "the checksums of its parts are stored with {name}");
+            ensure_eq!((meta.name.as_str(), meta.size), (name, length as u64));
+            ensure_eq!(meta.crc32c, Some(crc32c::crc32c(&data)), "the checksum is stored with {name}");
+            ensure_eq!(meta.parts, sums_of_several(&data), "the checksums of its parts are stored with {name}");
         }
     }
+    Ok(())
 }
 
 /// 64 MiB can be read whole and by range.
-pub async fn large_object(bucket: &dyn Bucket) {
+async fn large_object(bucket: &dyn Bucket) -> Checked {
     let mut data = pattern(MIB, 7).repeat(64);
     data.chunks_mut(MIB).enumerate().for_each(|(at, buf)| buf[0] = at as u8);
     let data = Bytes::from(data);
-    create(bucket, "large", &data).await;
-    let (found, _) = bucket.get("large").await.expect("a large object is read");
-    assert!(found == data, "a large object comes back as it was stored");
+    create(bucket, "large", &data).await?;
+    let (found, _) = bucket.get("large").await.rule("a large object is read")?;
+    ensure!(found == data, "a large object comes back as it was stored");
     let middle = 33 * MIB - 5..34 * MIB + 5;
-    let (found, meta) = bucket.get_range("large", middle.start as u64..middle.end as u64).await.expect("a part of it is read");
-    assert!(found == data.slice(middle) && meta.size == data.len() as u64);
-    bucket.delete("large").await.expect("a large object is deleted");
+    let (found, meta) = bucket.get_range("large", middle.start as u64..middle.end as u64).await.rule("a part of it is read")?;
+    ensure!(found == data.slice(middle) && meta.size == data.len() as u64);
+    bucket.delete("large").await.rule("a large object is deleted")?;
+    Ok(())
 }
 
 /// The checksums that are stored with an object of several parts.
@@ -120,119 +156,121 @@ fn sums_of_several(data: &[u8]) -> Option<PartSums> {
 
 /// Law 16: a range comes with the attributes of the whole object, with which a reader verifies it. The checksums of its parts make the
 /// checksum of the whole, and damage shows in its own part only.
-pub async fn parts(bucket: &dyn Bucket, rot: Rot<'_>) {
+async fn parts(bucket: &dyn Bucket, rot: Option<Rot<'_>>) -> Checked {
     let data = pattern(300_001, 11);
-    create(bucket, "parts", &data).await;
-    let (nothing, known) = bucket.get_range("parts", 7..7).await.expect("an empty range has the attributes");
-    assert!(nothing.is_empty() && known == bucket.head("parts").await.expect("what was stored can be looked at"));
+    create(bucket, "parts", &data).await?;
+    let (nothing, known) = bucket.get_range("parts", 7..7).await.rule("an empty range has the attributes")?;
+    ensure!(nothing.is_empty() && known == bucket.head("parts").await.rule("what was stored can be looked at")?);
     for range in [0..1, 100_000..200_000, 300_000..300_001] {
         let range = covering(300_001, &range);
-        let (found, meta) = bucket.get_range("parts", range.clone()).await.expect("parts are read");
-        assert_eq!(meta, known, "the attributes of the whole object come with {range:?}");
-        let sums = meta.parts.expect("the checksums of the parts come with each range");
-        assert_eq!(sums.crc32c(), crc32c::crc32c(&data));
-        assert!(sums.verify(range.start, &found), "{range:?} is verified");
+        let (found, meta) = bucket.get_range("parts", range.clone()).await.rule("parts are read")?;
+        ensure_eq!(meta, known, "the attributes of the whole object come with {range:?}");
+        let sums = meta.parts.rule("the checksums of the parts come with each range")?;
+        ensure_eq!(sums.crc32c(), crc32c::crc32c(&data));
+        ensure!(sums.verify(range.start, &found), "{range:?} is verified");
     }
-    bucket.put_replace("parts", data.clone()).await.expect("an object is replaced");
-    assert_eq!(bucket.head("parts").await.expect("it is there").parts, sums_of_several(&data), "also when it replaces another");
+    bucket.put_replace("parts", data.clone()).await.rule("an object is replaced")?;
+    ensure_eq!(bucket.head("parts").await.rule("it is there")?.parts, sums_of_several(&data), "also when it replaces another");
+    let Some(rot) = rot else { return Ok(()) };
     rot("parts");
-    let (found, meta) = bucket.get_range("parts", 0..32_768).await.expect("the bucket does not look at parts");
-    assert!(!meta.parts.expect("they are as they were stored").verify(0, &found), "the reader finds the damage");
+    let (found, meta) = bucket.get_range("parts", 0..32_768).await.rule("the bucket does not look at parts")?;
+    ensure!(!meta.parts.rule("they are as they were stored")?.verify(0, &found), "the reader finds the damage");
+    Ok(())
 }
 
 /// Ranges are truncated at the object's end. A range that starts there is an error.
-pub async fn ranges(bucket: &dyn Bucket) {
+async fn ranges(bucket: &dyn Bucket) -> Checked {
     let data = pattern(10_000, 9);
-    create(bucket, "range", &data).await;
+    create(bucket, "range", &data).await?;
     for range in [0..1, 0..10_000, 17..4_242, 9_999..10_000, 9_000..20_000] {
-        let (found, _) = bucket.get_range("range", range.clone()).await.expect("a range inside is read");
+        let (found, _) = bucket.get_range("range", range.clone()).await.rule("a range inside is read")?;
         let end = range.end.min(10_000) as usize;
-        assert!(found == data.slice(range.start as usize..end), "{range:?} has the right bytes");
+        ensure!(found == data.slice(range.start as usize..end), "{range:?} has the right bytes");
     }
-    let beyond = bucket.get_range("range", 10_000..10_001).await.expect_err("nothing is behind the end");
-    assert!(matches!(beyond, BucketError::Other { .. }), "{beyond:?}");
-    assert!(!beyond.is_transient());
+    let beyond = bucket.get_range("range", 10_000..10_001).await.err().rule("nothing is behind the end")?;
+    ensure!(matches!(beyond, BucketError::Other { .. }), "{beyond:?}");
+    ensure!(!beyond.is_transient());
+    Ok(())
 }
 
 /// Reading an absent object fails with `NotFound`. Deleting one succeeds, even twice.
-pub async fn absence(bucket: &dyn Bucket) {
+async fn absence(bucket: &dyn Bucket) -> Checked {
     let absent = |error: BucketError| {
-        assert!(matches!(&error, BucketError::NotFound { object, .. } if object == "absent/x"), "{error:?}");
-        assert!(error.to_string().contains("absent/x") && error.to_string().contains(bucket.url()), "{error}");
+        ensure!(matches!(&error, BucketError::NotFound { object, .. } if object == "absent/x"), "{error:?}");
+        ensure!(error.to_string().contains("absent/x") && error.to_string().contains(bucket.url()), "{error}");
+        Ok(())
     };
-    absent(bucket.get("absent/x").await.expect_err("get of an absent object"));
-    absent(bucket.head("absent/x").await.expect_err("head of an absent object"));
-    absent(bucket.get_range("absent/x", 0..1).await.expect_err("a range of an absent object"));
-    bucket.delete("absent/x").await.expect("an absent object is deleted");
-    create(bucket, "absent/x", &pattern(10, 1)).await;
-    bucket.delete("absent/x").await.expect("an object is deleted");
-    absent(bucket.head("absent/x").await.expect_err("head of a deleted object"));
-    bucket.delete("absent/x").await.expect("a deleted object is deleted");
-    create(bucket, "absent/x", &pattern(11, 1)).await;
+    absent(bucket.get("absent/x").await.err().rule("get of an absent object")?)?;
+    absent(bucket.head("absent/x").await.err().rule("head of an absent object")?)?;
+    absent(bucket.get_range("absent/x", 0..1).await.err().rule("a range of an absent object")?)?;
+    bucket.delete("absent/x").await.rule("an absent object is deleted")?;
+    create(bucket, "absent/x", &pattern(10, 1)).await?;
+    bucket.delete("absent/x").await.rule("an object is deleted")?;
+    absent(bucket.head("absent/x").await.err().rule("head of a deleted object")?)?;
+    bucket.delete("absent/x").await.rule("a deleted object is deleted")?;
+    create(bucket, "absent/x", &pattern(11, 1)).await?;
+    Ok(())
 }
 
 /// Law 16: "exists" is success only if length and checksum agree.
-pub async fn existing_objects(bucket: &dyn Bucket) {
+async fn existing_objects(bucket: &dyn Bucket) -> Checked {
     let data = pattern(1_000, 3);
-    create(bucket, "existing", &data).await;
-    let again = put(bucket, "existing", &data).await.expect("the same content is stored again");
-    assert_eq!(again, PutOutcome::Existed);
+    create(bucket, "existing", &data).await?;
+    let again = put(bucket, "existing", &data).await.rule("the same content is stored again")?;
+    ensure_eq!(again, PutOutcome::Existed);
     for other in [pattern(1_000, 4), pattern(999, 3), Bytes::new()] {
-        let error = put(bucket, "existing", &other).await.expect_err("other content is a conflict");
-        let BucketError::Conflict { existing_size, existing_crc32c, .. } = error else { panic!("{error:?}") };
-        assert_eq!((existing_size, existing_crc32c), (1_000, crc32c::crc32c(&data)));
+        let error = put(bucket, "existing", &other).await.err().rule("other content is a conflict")?;
+        let BucketError::Conflict { existing_size, existing_crc32c, .. } = error else {
+            return Err(Violation::of("it is refused as what it is", &error));
+        };
+        ensure_eq!((existing_size, existing_crc32c), (1_000, crc32c::crc32c(&data)));
     }
-    let (found, _) = bucket.get("existing").await.expect("the first content is there");
-    assert!(found == data, "a conflict changes nothing");
+    let (found, _) = bucket.get("existing").await.rule("the first content is there")?;
+    ensure!(found == data, "a conflict changes nothing");
+    Ok(())
 }
 
 /// `put_replace` replaces.
-pub async fn replacement(bucket: &dyn Bucket) {
+async fn replacement(bucket: &dyn Bucket) -> Checked {
     for seed in [1, 2] {
         let data = pattern(100, seed);
-        bucket.put_replace("replaced", data.clone()).await.expect("an object is replaced");
-        let (found, meta) = bucket.get("replaced").await.expect("the replaced object is read");
-        assert!(found == data && meta.crc32c == Some(crc32c::crc32c(&data)), "the last content is there");
+        bucket.put_replace("replaced", data.clone()).await.rule("an object is replaced")?;
+        let (found, meta) = bucket.get("replaced").await.rule("the replaced object is read")?;
+        ensure!(found == data && meta.crc32c == Some(crc32c::crc32c(&data)), "the last content is there");
     }
+    Ok(())
 }
 
-async fn tag_of(bucket: &dyn Bucket, name: &str) -> Tag {
-    bucket.head(name).await.expect("the object is there").tag.expect("each version has a tag")
+async fn tag_of(bucket: &dyn Bucket, name: &str) -> Result<Tag, Violation> {
+    bucket.head(name).await.rule("the object is there")?.tag.rule("each version has a tag")
 }
 
 /// A version is replaced once. A writer that knows only an older version changes nothing.
-pub async fn conditional_replacement(bucket: &dyn Bucket) {
-    swaps(bucket, Departures::default()).await;
-}
-
-async fn swaps(bucket: &dyn Bucket, departures: Departures) {
+pub async fn conditional_replacement(bucket: &dyn Bucket, departures: Departures) -> Checked {
     let [one, two, three] = [1, 2, 3].map(|seed| pattern(100, seed));
-    create(bucket, "swapped", &one).await;
-    let first = tag_of(bucket, "swapped").await;
-    let (_, read) = bucket.get("swapped").await.expect("it is read");
-    assert_eq!(read.tag.as_ref(), Some(&first), "reading tells the version too");
-    let second = bucket.put_if_same("swapped", two.clone(), &first).await.expect("it is replaced").expect("nobody else did it");
-    assert_ne!(first, second, "each version has a tag of its own");
-    assert_eq!(tag_of(bucket, "swapped").await, second, "the next replacement needs no further look");
-    let late = bucket.put_if_same("swapped", three.clone(), &first).await.expect("the answer is no error");
-    assert_eq!(late, None, "the version is gone");
-    assert!(bucket.get("swapped").await.expect("it is read").0 == two, "a refused replacement changes nothing");
-    let again = bucket.put_if_same("swapped", two, &first).await.expect("the answer is no error");
-    assert_eq!(again, Some(second), "an attempt whose answer was lost can be repeated");
-    bucket.delete("swapped").await.expect("it is deleted");
-    let gone = bucket.put_if_same("swapped", three, &first).await.expect("the answer is no error");
+    create(bucket, "swapped", &one).await?;
+    let first = tag_of(bucket, "swapped").await?;
+    let (_, read) = bucket.get("swapped").await.rule("it is read")?;
+    ensure_eq!(read.tag.as_ref(), Some(&first), "reading tells the version too");
+    let second = bucket.put_if_same("swapped", two.clone(), &first).await.rule("it is replaced")?.rule("nobody else did it")?;
+    ensure!(first != second, "each version has a tag of its own");
+    ensure_eq!(tag_of(bucket, "swapped").await?, second, "the next replacement needs no further look");
+    let late = bucket.put_if_same("swapped", three.clone(), &first).await.rule("the answer is no error")?;
+    ensure_eq!(late, None, "the version is gone");
+    ensure!(bucket.get("swapped").await.rule("it is read")?.0 == two, "a refused replacement changes nothing");
+    let again = bucket.put_if_same("swapped", two, &first).await.rule("the answer is no error")?;
+    ensure_eq!(again, Some(second), "an attempt whose answer was lost can be repeated");
+    bucket.delete("swapped").await.rule("it is deleted")?;
+    let gone = bucket.put_if_same("swapped", three, &first).await.rule("the answer is no error")?;
     let is_absent = matches!(bucket.head("swapped").await, Err(BucketError::NotFound { .. }));
-    assert_eq!(
-        [gone.is_none(), is_absent],
-        [!departures.replaces_absent; 2],
-        "nothing is created, unless that is a known departure"
-    );
+    ensure!(departures.replaces_absent || (gone.is_none() && is_absent), "nothing is created");
+    Ok(())
 }
 
 /// Of ten writers that replace the same version, exactly one succeeds, and its content stays.
-pub async fn race_of_replacements(bucket: &Arc<dyn Bucket>) {
-    create(&**bucket, "race/replaced", &pattern(5_000, 255)).await;
-    let mut version = tag_of(&**bucket, "race/replaced").await;
+async fn race_of_replacements(bucket: &Arc<dyn Bucket>) -> Checked {
+    create(&**bucket, "race/replaced", &pattern(5_000, 255)).await?;
+    let mut version = tag_of(&**bucket, "race/replaced").await?;
     for round in 0..ROUNDS {
         let mut racers = JoinSet::new();
         for racer in 0..10_u8 {
@@ -240,21 +278,24 @@ pub async fn race_of_replacements(bucket: &Arc<dyn Bucket>) {
             racers.spawn(async move { (seed, bucket.put_if_same("race/replaced", pattern(5_000, seed), &version).await) });
         }
         let ends = racers.join_all().await.into_iter();
-        let ends = ends.map(|(seed, end)| (seed, end.unwrap_or_else(|error| panic!("a racer failed: {error}"))));
-        let mut winners: Vec<(u8, Tag)> = ends.filter_map(|(seed, end)| Some((seed, end?))).collect();
-        assert_eq!(winners.len(), 1, "exactly one writer replaces a version: {winners:?}");
+        let ends: Vec<_> =
+            ends.map(|(seed, end)| end.map(|tag| (seed, tag))).collect::<Result<_, _>>().rule("each racer gets an answer")?;
+        let mut winners: Vec<(u8, Tag)> = ends.into_iter().filter_map(|(seed, end)| Some((seed, end?))).collect();
+        ensure_eq!(winners.len(), 1, "exactly one writer replaces a version: {winners:?}");
         let (seed, tag) = winners.remove(0);
-        let (found, meta) = bucket.get("race/replaced").await.expect("the winner's object is read");
-        assert!(found == pattern(5_000, seed) && meta.tag.as_ref() == Some(&tag), "the winner's content is there");
+        let (found, meta) = bucket.get("race/replaced").await.rule("the winner's object is read")?;
+        ensure!(found == pattern(5_000, seed) && meta.tag.as_ref() == Some(&tag), "the winner's content is there");
         version = tag;
     }
+    Ok(())
 }
 
 /// Data is never stored under a checksum that it does not have.
-pub async fn wrong_checksum_is_not_stored(bucket: &dyn Bucket) {
-    let error = bucket.put_new("wrong", pattern(10, 1), 0x1234).await.expect_err("the checksum is wrong");
-    assert!(matches!(error, BucketError::Corrupt { expected: 0x1234, .. }), "{error:?}");
-    assert!(matches!(bucket.head("wrong").await, Err(BucketError::NotFound { .. })), "nothing was stored");
+async fn wrong_checksum_is_not_stored(bucket: &dyn Bucket) -> Checked {
+    let error = bucket.put_new("wrong", pattern(10, 1), 0x1234).await.err().rule("the checksum is wrong")?;
+    ensure!(matches!(error, BucketError::Corrupt { expected: 0x1234, .. }), "{error:?}");
+    ensure!(matches!(bucket.head("wrong").await, Err(BucketError::NotFound { .. })), "nothing was stored");
+    Ok(())
 }
 
 async fn race(
@@ -271,27 +312,28 @@ async fn race(
 }
 
 /// When many writers write different contents to one name, exactly one creates the object, and its content stays.
-pub async fn race_of_different_contents(bucket: &Arc<dyn Bucket>) {
+async fn race_of_different_contents(bucket: &Arc<dyn Bucket>) -> Checked {
     let ends = race(bucket, "race/different", |racer| racer as u8).await;
     let mut winners = Vec::new();
     for (seed, end) in ends {
         match end {
             Ok(PutOutcome::Created) => winners.push(seed),
             Err(BucketError::Conflict { .. }) => {}
-            other => panic!("a racer ended with {other:?}"),
+            other => ensure!(other.rule("each racer gets an answer")? == PutOutcome::Created, "other content is a conflict"),
         }
     }
-    assert_eq!(winners.len(), 1, "exactly one writer creates: {winners:?}");
-    let (found, _) = bucket.get("race/different").await.expect("the winner's object is read");
-    assert!(found == pattern(50_000, winners[0]), "the winner's content is there");
+    ensure_eq!(winners.len(), 1, "exactly one writer creates: {winners:?}");
+    let (found, _) = bucket.get("race/different").await.rule("the winner's object is read")?;
+    ensure!(found == pattern(50_000, winners[0]), "the winner's content is there");
+    Ok(())
 }
 
 /// When many writers write the same content to one name, exactly one creates the object, and all succeed.
-pub async fn race_of_equal_contents(bucket: &Arc<dyn Bucket>) {
+async fn race_of_equal_contents(bucket: &Arc<dyn Bucket>) -> Checked {
     let ends = race(bucket, "race/equal", |_| 5).await;
-    let outcomes: Vec<PutOutcome> =
-        ends.into_iter().map(|(_, end)| end.unwrap_or_else(|error| panic!("a racer failed: {error}"))).collect();
-    assert_eq!(outcomes.iter().filter(|outcome| **outcome == PutOutcome::Created).count(), 1, "{outcomes:?}");
+    let outcomes: Vec<PutOutcome> = ends.into_iter().map(|(_, end)| end).collect::<Result<_, _>>().rule("each racer succeeds")?;
+    ensure_eq!(outcomes.iter().filter(|outcome| **outcome == PutOutcome::Created).count(), 1, "{outcomes:?}");
+    Ok(())
 }
 
 /// Names that are difficult in paths, URLs or XML, in byte order.
@@ -317,37 +359,30 @@ const ODD_NAMES: [&str; 18] = [
 ];
 
 /// Odd names are stored, read and listed unchanged, even when one name is a directory of another.
-pub async fn odd_names(bucket: &dyn Bucket) {
-    names(bucket, Departures::default()).await;
-}
-
-async fn names(bucket: &dyn Bucket, departures: Departures) {
+pub async fn odd_names(bucket: &dyn Bucket, departures: Departures) -> Checked {
     let is_path = |name: &str| name != "odd/a" && name.split('/').all(|part| !matches!(part, "" | ".."));
     let odd: Vec<&str> = ODD_NAMES.into_iter().filter(|name| !departures.names_are_paths || is_path(name)).collect();
     for (seed, name) in odd.iter().enumerate() {
-        create(bucket, name, &pattern(20, seed as u8)).await;
+        create(bucket, name, &pattern(20, seed as u8)).await?;
     }
     for (seed, name) in odd.iter().enumerate() {
-        let (found, _) = bucket.get(name).await.unwrap_or_else(|error| panic!("{name} is read: {error}"));
-        assert!(found == pattern(20, seed as u8), "{name} has its own content");
+        let (found, _) = bucket.get(name).await.rule("an odd name is read")?;
+        ensure!(found == pattern(20, seed as u8), "{name} has its own content");
     }
-    let page = bucket.list("odd/", None, 100).await.expect("odd names are listed");
+    let page = bucket.list("odd/", None, 100).await.rule("odd names are listed")?;
     let listed: Vec<&str> = page.objects.iter().map(|object| object.name.as_str()).collect();
-    assert_eq!(listed, odd);
-    assert!(!page.more);
+    ensure_eq!(listed, odd);
+    ensure!(!page.more);
     for name in odd {
-        bucket.delete(name).await.unwrap_or_else(|error| panic!("{name} is deleted: {error}"));
+        bucket.delete(name).await.rule("an odd name is deleted")?;
     }
-    let page = bucket.list("odd/", None, 100).await.expect("an empty prefix is listed");
-    assert!(page.objects.is_empty(), "{:?}", page.objects);
+    let page = bucket.list("odd/", None, 100).await.rule("an empty prefix is listed")?;
+    ensure!(page.objects.is_empty(), "{:?}", page.objects);
+    Ok(())
 }
 
 /// Listings are complete and in byte order, whatever the page size.
-pub async fn listing(bucket: &Arc<dyn Bucket>, objects: usize) {
-    pages(bucket, objects, Departures::default()).await;
-}
-
-async fn pages(bucket: &Arc<dyn Bucket>, objects: usize, departures: Departures) {
+async fn listing(bucket: &Arc<dyn Bucket>, objects: usize, departures: Departures) -> Checked {
     let next = if departures.lists_by_directory { '0' } else { '-' };
     let names: BTreeSet<String> = (0..objects)
         .map(|number| match number % 3 {
@@ -366,50 +401,54 @@ async fn pages(bucket: &Arc<dyn Bucket>, objects: usize, departures: Departures)
             writers.spawn(async move { create(&*bucket, &name, &pattern(name.len(), 0)).await });
         }
         match writers.join_next().await {
-            Some(written) => written.expect("a writer finishes"),
+            Some(written) => written.expect("no writer panics")?,
             None => break,
         }
     }
-    create(&**bucket, if departures.names_are_paths { "liss" } else { "list" }, &pattern(1, 1)).await;
-    create(&**bucket, "lisu", &pattern(1, 1)).await;
+    create(&**bucket, if departures.names_are_paths { "liss" } else { "list" }, &pattern(1, 1)).await?;
+    create(&**bucket, "lisu", &pattern(1, 1)).await?;
 
-    let whole = bucket.list("list/", None, objects + 10).await.expect("all is listed");
-    assert!(!whole.more, "nothing is behind the end");
+    let whole = bucket.list("list/", None, objects + 10).await.rule("all is listed")?;
+    ensure!(!whole.more, "nothing is behind the end");
     let found: Vec<&str> = whole.objects.iter().map(|object| object.name.as_str()).collect();
-    assert!(found.iter().copied().eq(names.iter().map(String::as_str)), "byte order, whole, nothing of other prefixes");
-    assert!(whole.objects.iter().all(|object| object.size == object.name.len() as u64), "sizes are listed");
+    ensure!(found.iter().copied().eq(names.iter().map(String::as_str)), "byte order, whole, nothing of other prefixes");
+    ensure!(whole.objects.iter().all(|object| object.size == object.name.len() as u64), "sizes are listed");
 
-    let exact = bucket.list("list/", None, objects).await.expect("exactly all is listed");
-    assert!(!exact.more && exact.objects.len() == objects, "a full last page is the last");
+    let exact = bucket.list("list/", None, objects).await.rule("exactly all is listed")?;
+    ensure!(!exact.more && exact.objects.len() == objects, "a full last page is the last");
     let mut paged: Vec<ObjectMeta> = Vec::new();
     loop {
         let after = paged.last().map(|object| object.name.clone());
-        let page = bucket.list("list/", after.as_deref(), PAGE).await.expect("a page is listed");
-        assert!(page.objects.len() == PAGE || !page.more, "a page with more behind it is full");
+        let page = bucket.list("list/", after.as_deref(), PAGE).await.rule("a page is listed")?;
+        ensure!(page.objects.len() == PAGE || !page.more, "a page with more behind it is full");
         paged.extend(page.objects);
         if !page.more {
             break;
         }
     }
-    assert!(paged == whole.objects, "pages give the same as one listing");
+    ensure!(paged == whole.objects, "pages give the same as one listing");
 
-    let inner = bucket.list("list/chunks/0/3", Some("list/chunks/0/3/1"), 1000).await.expect("a part of a name is a prefix");
+    let inner = bucket.list("list/chunks/0/3", Some("list/chunks/0/3/1"), 1000).await.rule("a part of a name is a prefix")?;
     let expected = names.iter().filter(|name| name.starts_with("list/chunks/0/3") && name.as_str() > "list/chunks/0/3/1");
-    assert!(inner.objects.iter().map(|object| &object.name).eq(expected), "prefix and start agree");
-    let behind = bucket.list("list/", Some("list/z"), 10).await.expect("a listing behind the end");
-    assert!(behind.objects.is_empty() && !behind.more);
-    let none = bucket.list("list/", None, 0).await.expect("a listing of nothing");
-    assert!(none.objects.is_empty() && !none.more);
+    ensure!(inner.objects.iter().map(|object| &object.name).eq(expected), "prefix and start agree");
+    let behind = bucket.list("list/", Some("list/z"), 10).await.rule("a listing behind the end")?;
+    ensure!(behind.objects.is_empty() && !behind.more);
+    let none = bucket.list("list/", None, 0).await.rule("a listing of nothing")?;
+    ensure!(none.objects.is_empty() && !none.more);
+    Ok(())
 }
 
 /// Law 16: a read never returns damaged content.
-pub async fn rot_is_noticed(bucket: &dyn Bucket, rot: Rot<'_>) {
+async fn rot_is_noticed(bucket: &dyn Bucket, rot: Rot<'_>) -> Checked {
     let data = pattern(5_000, 8);
-    create(bucket, "rotten", &data).await;
+    create(bucket, "rotten", &data).await?;
     rot("rotten");
-    let error = bucket.get("rotten").await.expect_err("a damaged object is not handed out");
-    let BucketError::Corrupt { expected, found, .. } = &error else { panic!("{error:?}") };
-    assert_eq!(*expected, crc32c::crc32c(&data));
-    assert_ne!(expected, found);
-    assert!(!error.is_transient());
+    let error = bucket.get("rotten").await.err().rule("a damaged object is not handed out")?;
+    let BucketError::Corrupt { expected, found, .. } = &error else {
+        return Err(Violation::of("it is refused as what it is", &error));
+    };
+    ensure_eq!(*expected, crc32c::crc32c(&data));
+    ensure!(expected != found);
+    ensure!(!error.is_transient());
+    Ok(())
 }

@@ -4,7 +4,7 @@
 //! metadata do not use this one.
 //!
 //! - [`Bucket`] is the trait. [`open`] creates one from a [`BucketUrl`] and [`Credentials`], without network access.
-//! - The modules `remote`, `local` and `memory` implement it. All pass `conformance`. `memory` and `conformance` need the feature `test-support`.
+//! - The modules `remote`, `local` and `memory` implement it. All pass [`conformance`]. `memory` needs the feature `test-support`.
 //! - `remote` needs an SDK. `s3` has Amazon's. The others are crates of their own, which a program adds with [`register`].
 //! - `PlainBucket` lists, reads and writes other programs' objects, which have any keys and any size.
 //! - `Located` has a service copy an object between its own buckets.
@@ -22,7 +22,6 @@
 
 mod address;
 mod bucket;
-#[cfg(feature = "test-support")]
 pub mod conformance;
 mod credentials;
 mod error;

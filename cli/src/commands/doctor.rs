@@ -4,21 +4,28 @@
 //! send credentials to another address.
 
 use crate::deployment_args::DeploymentArgs;
-use crate::error::{Done, EXIT_DONE, EXIT_FAILED};
+use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{Table, print, print_json};
+use crate::terminal;
 use farshore_control::Deployment;
-use farshore_control::doctor::{DoctorOptions, SourcedFinding};
+use farshore_control::doctor::{Diagnosis, DoctorOptions, SourcedFinding, check_conformance};
+use farshore_control::internal::credentials::Source;
+use farshore_objects::{BucketUrl, as_url};
 use farshore_primary::admin::Examiner;
 use farshore_types::name::printable;
 use farshore_wire::doctor::Severity;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Show only the checks of this region's bucket
-    #[arg(long, value_name = "REGION")]
+    /// Show only the checks of this region's bucket. With a URL, run the conformance suite on that bucket instead, which needs no deployment
+    #[arg(long, value_name = "REGION|URL")]
     pub bucket: Option<String>,
+    /// The credentials for that URL: a file, env=PREFIX or `chain` [default: chain]
+    #[arg(long, value_name = "FILE", requires = "bucket")]
+    pub credentials: Option<PathBuf>,
     #[command(flatten)]
     pub world: DeploymentArgs,
     /// Print JSON
@@ -34,14 +41,26 @@ Works before `up` and `apply` too: what does not run yet is checked from this ma
 there. Exit code 1: something does not work, or would lose data.";
 
 pub async fn run(args: Args) -> Done {
+    if let Some(url) = args.bucket.as_deref().filter(|bucket| bucket.contains(':')) {
+        let url =
+            BucketUrl::parse(&as_url(url)).map_err(|error| CliError::usage(format!("--bucket: {}", error.rule), error.fix))?;
+        let credentials = args.credentials.as_deref().map_or(Source::Chain(None), Source::parse).read()?;
+        return show(&check_conformance(&terminal::context(args.json), &url, credentials).await?, args.json);
+    }
+    if args.credentials.is_some() {
+        return Err(CliError::usage("--credentials is for a URL, and a region has those of the topology", "leave it out"));
+    }
     let deployment = args.world.location().declared()?;
     if let Some(node) = &args.for_node {
         print_json(&deployment.examine_machine(node).await?);
         return Ok(EXIT_DONE);
     }
-    let diagnosis = deployment.doctor(&DoctorOptions { bucket: args.bucket }).await?;
-    if args.json {
-        print_json(&diagnosis);
+    show(&deployment.doctor(&DoctorOptions { bucket: args.bucket }).await?, args.json)
+}
+
+fn show(diagnosis: &Diagnosis, json: bool) -> Done {
+    if json {
+        print_json(diagnosis);
     } else {
         print(&text(&diagnosis.findings));
     }
@@ -89,7 +108,7 @@ fn text(all_findings: &[SourcedFinding]) -> String {
     for (subject, all) in subjects {
         let worst = all.iter().map(|one| one.finding.severity).max().unwrap_or(Severity::Unknown);
         let check = |SourcedFinding { finding, .. }: &&SourcedFinding| match finding.check.as_str() {
-            "space" | "flush" => format!("{} ({})", finding.check, finding.found),
+            "space" | "flush" | "signatures" => format!("{} ({})", finding.check, finding.found),
             check => check.to_owned(),
         };
         table.row(vec![word(worst).to_owned(), subject.clone(), from(&all), distinct(all.iter().map(check))]);

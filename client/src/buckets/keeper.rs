@@ -1,6 +1,6 @@
 //! Asks the nodes for what a client without a bucket's credentials needs of it (law 31), and tells them on what ground.
 //!
-//! A call waits for a leader as long as any other call of the client does. So an election or a cut is never taken for a failure of the bucket.
+//! A call waits for a leader as long as any other call of the client does. So an election is not taken for a failure of the bucket.
 
 use super::leaders::{Connection, Leaders, Nodes, Wanted};
 use crate::backoff;

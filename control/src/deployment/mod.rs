@@ -2,6 +2,7 @@
 
 pub mod dir;
 pub(crate) mod edit;
+pub mod exposed;
 mod former_buckets;
 mod location;
 mod node_steps;

@@ -3,6 +3,7 @@
 use super::retention::Holds;
 use super::{Report, leftovers, retention};
 use crate::deployment::Deployment;
+use crate::deployment::exposed;
 use crate::deployment::record::Record;
 use crate::deployment::secrets;
 use crate::deployment::storage;
@@ -40,6 +41,9 @@ pub async fn examine(deployment: &Deployment, record: Option<&Record>, region: &
         }
     };
     check_key_file(&mut report, deployment, &region.name, &region.bucket);
+    if exposed::still_work(deployment, region).await {
+        report.add("exposed credentials", Severity::Warning, exposed::FOUND, exposed::FIX);
+    }
     let (volumes, mut own) = (Vec::from_iter(topology.volumes_in(&region.name).map(|volume| volume.name.as_str())), vec![]);
     for some in volumes.chunks(VOLUMES_AT_ONCE) {
         let mut checkers = BucketCheck::each(&bucket, some, &report);
@@ -147,6 +151,16 @@ pub async fn flaw_of_signatures(bucket: &Arc<dyn Bucket>, volume: &str) -> Resul
     match [(); 2].map(|()| bucket.clone().locate(&leftovers::new_probe(volume))) {
         [Some(one), Some(other)] => one.check_signatures(&other).await,
         _ => Ok(Some("nodes sign no requests to its kind of service")),
+    }
+}
+
+/// Says which way the blocks of clients without credentials take. Each is safe.
+pub(super) fn describe_signatures(bucket: &dyn Bucket, flaw: Result<Option<&str>, BucketError>) -> String {
+    match flaw {
+        _ if bucket.url().starts_with("file:") => "clients open the directory themselves".to_owned(),
+        Ok(None) => "clients reach the bucket directly".to_owned(),
+        Ok(Some(flaw)) => format!("clients' blocks pass through the nodes, because {flaw}"),
+        Err(error) => format!("clients' uploads pass through the nodes while this fails: {error}"),
     }
 }
 
@@ -304,21 +318,9 @@ impl<'a> BucketCheck<'a> {
             // Google throttles the changes of one name.
             let fresh = format!("{}_race", probe.name);
             self.race("conditional writes", "write objects", check_conditions(self.bucket, &fresh)).await;
-            self.signatures().await;
+            let flaw = self.bounded(RACE_MAX, flaw_of_signatures(self.bucket, self.volume)).await;
+            self.report.add("signatures", Severity::Ok, describe_signatures(&**self.bucket, flaw), "");
         }
-    }
-
-    /// Says which way the blocks of clients without credentials take. Both are safe.
-    async fn signatures(&mut self) {
-        let found = match self.bounded(RACE_MAX, flaw_of_signatures(self.bucket, self.volume)).await {
-            _ if self.bucket.url().starts_with("file:") => {
-                "clients open the directory themselves, so its permissions decide".to_owned()
-            }
-            Ok(None) => "clients reach it directly, with the nodes' signatures".to_owned(),
-            Ok(Some(flaw)) => format!("the blocks of clients without credentials pass through the nodes, because {flaw}"),
-            Err(error) => format!("the uploads of clients without credentials pass through the nodes while this fails: {error}"),
-        };
-        self.report.add("signatures", Severity::Ok, found, "");
     }
 
     /// Returns whether the bucket keeps the condition of a new object.

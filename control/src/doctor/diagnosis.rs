@@ -125,7 +125,7 @@ fn clients_for(client: &AdminClient, running: Option<&Topology>, nodes: &[NodeIn
     nodes.iter().map(|member| client.for_zone(zone_of(&member.node.name).unwrap_or_default())).collect()
 }
 
-fn from_here(finding: Finding) -> SourcedFinding {
+pub(super) fn from_here(finding: Finding) -> SourcedFinding {
     SourcedFinding { from: "here".to_owned(), finding }
 }
 

@@ -5,10 +5,13 @@ mod diagnosis;
 mod leftovers;
 mod machine;
 mod retention;
+mod suite;
 mod volume;
 
 pub use diagnosis::{Diagnosis, DoctorOptions, SourcedFinding};
 pub(crate) use leftovers::new_probe;
+#[doc(hidden)]
+pub use suite::check_conformance;
 
 use crate::deployment::Deployment;
 use crate::deployment::record::Record;

@@ -19,7 +19,7 @@ use farshore_types::topology::NodeInRegion;
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::Health;
 use farshore_wire::handover::At;
-use futures::future::{BoxFuture, FutureExt, join};
+use futures::future::{BoxFuture, FutureExt, join3};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -259,7 +259,8 @@ fn config_of(deployment: &Deployment, this_node: NodeInRegion<'_>, id: NodeId, d
         node.set_scrub(scrub);
         node.set_keeper(crate::keeper::of(&deployment, &node.config.name));
         let owner = crate::owner::run(deployment.clone(), node.clone(), Place::enter(node.clone(), &files));
-        Box::pin(join(owner, crate::backup::upload::run(deployment.clone(), node)).map(drop))
+        let exposure = crate::keeper::exposure::watch(deployment.clone(), node.clone());
+        Box::pin(join3(owner, exposure, crate::backup::upload::run(deployment.clone(), node)).map(drop))
     });
     Ok(RunConfig {
         node: config,

@@ -141,6 +141,7 @@ impl Admin<'_> {
         );
         notices.extend(trouble.map(|why| format!("{own} deletes nothing until its leader can use the region's bucket: {why}")));
         notices.extend(self.observations.backup_troubles().values().cloned());
+        notices.extend(farshore_types::Locked::locked(&self.observations.key_notices).clone());
         notices.extend(self.operators.audit.get().and_then(|log| log.notice(&self.config.name)));
         Ok(notices)
     }

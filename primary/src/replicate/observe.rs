@@ -73,6 +73,8 @@ pub struct Observations {
     backup_troubles: Mutex<BTreeMap<String, String>>,
     /// By the regions of their buckets.
     pub backup_scrubs: Mutex<BTreeMap<String, super::backup::BackupScrub>>,
+    /// One for each bucket whose credentials must be rotated.
+    pub key_notices: Mutex<Vec<String>>,
     usage: Mutex<Option<Measured>>,
     leads_since: Mutex<Option<(crate::machine::role::Tenure, LocalTime)>>,
     pub clients: ClientReports,

@@ -151,14 +151,14 @@ pub async fn changed(server: SocketAddr, open: impl AsyncFn(SocketAddr, Connecti
     let proxy = Proxy::before(server).await.expect("the proxy listens");
     let (bucket, data) = (open(proxy.address(), Connections::default()).await, pattern(100_000, 6));
     proxy.plan(&[Fault::Changed]);
-    create(&*bucket, "faults/changed", &data).await;
+    create(&*bucket, "faults/changed", &data).await.expect("a new object is stored");
     assert!(proxy.is_done() && bucket.get("faults/changed").await.expect("it is read").0 == data);
 }
 
 /// A reader notices neither a busy service nor broken connections, if they are few.
 async fn readers_try_again(bucket: &dyn Bucket, proxy: &Proxy) {
     let data = pattern(100_000, 1);
-    create(bucket, "faults/read", &data).await;
+    create(bucket, "faults/read", &data).await.expect("a new object is stored");
     for fault in [Fault::Busy, Fault::Reset, Fault::Unanswered, Fault::Cut] {
         proxy.plan(&[fault, fault]);
         let (found, _) = bucket.get("faults/read").await.unwrap_or_else(|error| panic!("{fault:?}: {error}"));
@@ -177,11 +177,11 @@ async fn readers_try_again(bucket: &dyn Bucket, proxy: &Proxy) {
 async fn writers_try_again(bucket: &dyn Bucket, proxy: &Proxy) {
     let data = pattern(100_000, 2);
     proxy.plan(&[Fault::Reset]);
-    create(bucket, "faults/written", &data).await;
+    create(bucket, "faults/written", &data).await.expect("a new object is stored");
     proxy.plan(&[Fault::Busy]);
     let error = put(bucket, "faults/busy", &data).await.expect_err("the service is busy");
     assert!(matches!(error, BucketError::Throttled { .. }) && error.is_transient(), "{error:?}");
-    create(bucket, "faults/busy", &data).await;
+    create(bucket, "faults/busy", &data).await.expect("a new object is stored");
 }
 
 /// A write whose answer is lost has taken effect, and is repeated. It does not conflict with itself.
@@ -190,10 +190,14 @@ async fn lost_answers(bucket: &dyn Bucket, proxy: &Proxy) {
     proxy.plan(&[Fault::Unanswered]);
     let outcome = put(bucket, "faults/lost", &one).await.expect("an object is created");
     assert_eq!(outcome, PutOutcome::Existed, "the first attempt has created it");
-    let first = tag_of(bucket, "faults/lost").await;
+    let first = tag_of(bucket, "faults/lost").await.expect("the object has a tag");
     proxy.plan(&[Fault::Unanswered]);
     let second = bucket.put_if_same("faults/lost", two.clone(), &first).await.expect("the answer is no error");
-    assert_eq!(second, Some(tag_of(bucket, "faults/lost").await), "the first attempt has replaced it");
+    assert_eq!(
+        second,
+        Some(tag_of(bucket, "faults/lost").await.expect("the object has a tag")),
+        "the first attempt has replaced it"
+    );
     proxy.plan(&[Fault::Unanswered]);
     bucket.put_replace("faults/lost", one.clone()).await.expect("an object is replaced");
     assert!(bucket.get("faults/lost").await.expect("it is read").0 == one);

@@ -34,7 +34,7 @@ pub async fn bare_404(bucket: &dyn Bucket) {
 /// The keys may do everything but list.
 pub async fn no_right_to_list(bucket: &dyn Bucket) {
     let data = pattern(100, 1);
-    create(bucket, "unlisted", &data).await;
+    create(bucket, "unlisted", &data).await.expect("a new object is stored");
     assert!(bucket.get("unlisted").await.expect("it may be read").0 == data);
     let error = bucket.list("", None, 5).await.expect_err("it may not be listed");
     assert!(matches!(error, BucketError::Denied { .. }) && !error.is_transient(), "{error:?}");

@@ -25,8 +25,8 @@ async fn azurite_conforms_also_under_faults() {
 async fn azurite_takes_a_sas_and_says_what_it_refuses() {
     let site = Site::of(&AZURITE);
     let bucket = site.bucket("shore/sas", "sas").await;
-    conformance::odd_names(&*bucket).await;
-    conformance::conditional_replacement(&*bucket).await;
+    conformance::odd_names(&*bucket, Default::default()).await.unwrap();
+    conformance::conditional_replacement(&*bucket, Default::default()).await.unwrap();
     assert_eq!(bucket.lifecycle_rules().await, Ok(None));
     bucket.put_replace("version", "1".into()).await.unwrap();
     assert_eq!(bucket.retention("version").await.unwrap().versions, OldVersions::Dropped);
@@ -40,7 +40,7 @@ async fn azurite_takes_a_sas_and_says_what_it_refuses() {
 async fn entra_id_issues_the_tokens() {
     let cloud = Cloud::azure_with_entra(&MOTO);
     let site = Site::of(&cloud);
-    conformance::conditional_replacement(&*site.bucket("shore", "owner").await).await;
+    conformance::conditional_replacement(&*site.bucket("shore", "owner").await, Default::default()).await.unwrap();
     refusals::wrong_keys(&*site.refused("wrong").await).await;
     refusals::expired_keys(&*site.refused("expired").await).await;
     let outage = site.bucket("shore", "outage").await.get("x").await.unwrap_err();

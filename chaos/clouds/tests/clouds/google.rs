@@ -43,7 +43,7 @@ async fn a_service_account_signs_its_own_tokens() {
         });
         std::fs::write(cloud.file(&format!("{user}.keys")), file.to_string()).unwrap();
     }
-    conformance::conditional_replacement(&*site.bucket("shore", "account").await).await;
+    conformance::conditional_replacement(&*site.bucket("shore", "account").await, Default::default()).await.unwrap();
     refusals::wrong_keys(&*site.refused("damaged").await).await;
 }
 

@@ -39,20 +39,20 @@ fn mount(world: &World, token: &str, region: Option<&str>, more: &[&str]) -> Mou
 }
 
 /// The primary's bucket, and the file of its keys.
-struct Owned {
-    url: String,
-    keys: PathBuf,
+pub struct Owned {
+    pub url: String,
+    pub keys: PathBuf,
 }
 
 impl Owned {
-    fn embedded(world: &World) -> Owned {
+    pub fn embedded(world: &World) -> Owned {
         let topology = fs::read_to_string(world.scratch("").join("topology.toml")).unwrap();
         let topology = farshore_types::topology::Topology::parse(&topology, "t").unwrap();
         Owned { url: topology.region(PRIMARY).unwrap().bucket.url.to_string(), keys: world.dir().join("secrets/us-east.json") }
     }
 
-    /// All objects by their names, but for the nodes' own, which change.
-    fn objects(&self, below: &str) -> BTreeMap<String, Bytes> {
+    /// The objects whose names begin like this.
+    pub fn objects(&self, below: &str) -> BTreeMap<String, Bytes> {
         block_on(async {
             let keys = Credentials::from_file(&self.keys).unwrap();
             let bucket = farshore_objects::open(&BucketUrl::parse(&self.url).unwrap(), Some(keys)).await.unwrap();
@@ -180,7 +180,7 @@ fn law_31_each_token_opens_only_what_it_allows_in_an_embedded_bucket() {
     each_token_opens_only_what_it_allows(&world, &Owned::embedded(&world), true);
 }
 
-fn check_tokens_on(server: &Cloud, is_signed: bool) {
+pub fn check_tokens_on(server: &Cloud, is_signed: bool) {
     fuse::require_fuse();
     let (world, owned) = on(server);
     each_token_opens_only_what_it_allows(&world, &owned, is_signed);
@@ -200,22 +200,6 @@ fn law_31_nodes_sign_nothing_for_a_service_that_ignores_signatures() {
         block_on(farshore_objects::open(&BucketUrl::parse(&moto.url()).unwrap(), Some(Credentials::new("a", "b")))).unwrap();
     let flaw = block_on(farshore_control::internal::flaw_of_signatures(&bucket, "demo")).unwrap();
     assert!(flaw.unwrap().contains("accepts an expired signature"));
-}
-
-mod servers {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs MinIO, which `./verify --all servers` installs"]
-    fn law_31_each_token_opens_only_what_it_allows_on_minio() {
-        check_tokens_on(&Cloud::minio(), true);
-    }
-
-    #[test]
-    #[ignore = "needs SeaweedFS, which `./verify --all servers` installs"]
-    fn law_31_each_token_opens_only_what_it_allows_on_seaweedfs() {
-        check_tokens_on(&Cloud::seaweedfs(), true);
-    }
 }
 
 #[test]

@@ -104,6 +104,7 @@ fn the_tokens_keep_their_rights(machines: &Machines) {
     assert!(machines.run("office", &with("team", "cat files:/far/packed/9")).starts_with("small 9 "));
     assert!(machines.run("va2", "farshore token list files --token ../office/etc/farshore/operator.token").contains("team"));
     machines.refused("office", &with("revoked", "cat files:/tree/early/many/7"), "token");
+    crate::first_hour::soon(machines, "va1", "farshore status | grep 'token files of a release before 0.4 have credentials'");
 }
 
 fn the_journal_is_committed_and_the_moves_end(machines: &Machines) {

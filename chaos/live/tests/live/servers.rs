@@ -2,6 +2,7 @@
 
 use crate::backups::{backup_to, is_listed, wait_busy, write};
 use crate::keeping::Beside;
+use crate::kept_keys::check_tokens_on;
 use farshore_clouds::Cloud;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{World, WorldOptions, process, topology, tree};
@@ -81,6 +82,18 @@ fn a_world_starts_on_seaweedfs_and_doctors_that_run_at_once_pass_and_remove_thei
     assert!(probes.len() < DOCTORS && probes.iter().all(|name| name.contains("_race")), "{probes:?}");
 }
 
+#[test]
+#[ignore = "needs MinIO, which `./verify --all servers` installs"]
+fn law_31_each_token_opens_only_what_it_allows_on_minio() {
+    check_tokens_on(&Cloud::minio(), true);
+}
+
+#[test]
+#[ignore = "needs SeaweedFS, which `./verify --all servers` installs"]
+fn law_31_each_token_opens_only_what_it_allows_on_seaweedfs() {
+    check_tokens_on(&Cloud::seaweedfs(), true);
+}
+
 /// Takes a backup into the server's bucket, compares that bucket's listing with the metadata, and restores from that bucket alone.
 fn back_up_and_restore(server: &Cloud) {
     let world = world_on(server, &backup_to(MIRROR));
@@ -106,6 +119,26 @@ fn back_up_and_restore(server: &Cloud) {
 #[ignore = "needs MinIO, which `./verify --all servers` installs"]
 fn a_backup_on_minio_is_restored() {
     back_up_and_restore(&Cloud::minio());
+}
+
+#[test]
+#[ignore = "needs MinIO, which `./verify --all servers` installs"]
+fn a_backup_under_object_lock_is_restored() {
+    let minio = Cloud::minio();
+    mc(&minio, "mc rb --force ALIAS/shore; mc mb --with-lock ALIAS/shore; mc retention set --default compliance 1d ALIAS/shore");
+    back_up_and_restore(&minio);
+    let kept = mc(&minio, "mc retention info --recursive --versions ALIAS/shore/blocks/demo/");
+    assert!(kept.lines().any(|line| line.contains("COMPLIANCE") && line.contains("backup")), "{kept}");
+}
+
+#[test]
+#[ignore = "needs MinIO and SeaweedFS, which `./verify --all servers` installs"]
+fn doctor_passes_the_real_servers_by_their_urls() {
+    for server in [Cloud::minio, Cloud::seaweedfs].map(|start| start()) {
+        let report = crate::doctor::check_url(&server.url(), &server.keys_file());
+        let said = String::from_utf8_lossy(&report.stdout);
+        assert!(report.status.success() && said.contains("directly"), "{said}{}", report.stderr);
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //!
 //! The node opens only buckets that the volume's record has and its own topology names, so no caller can make it send credentials elsewhere.
 
+pub(crate) mod exposure;
 mod kept_bucket;
 mod permission;
 mod relay;
