@@ -46,12 +46,21 @@ pub struct Departures {
     /// Listings go directory by directory. Their order or their pages are wrong where a name continues that of a directory with a
     /// character below `/`, which none of Farshore's does.
     pub lists_by_directory: bool,
-    /// A conditional replacement of an absent object creates it. Only the witness replaces conditionally, and reads the object first.
-    pub replaces_absent: bool,
+    pub absent: AbsentReplacement,
 }
 
 impl Departures {
-    pub const ALL: Departures = Departures { names_are_paths: true, lists_by_directory: true, replaces_absent: true };
+    /// For a service of which nothing is known.
+    pub const ANY: Departures = Departures { names_are_paths: true, lists_by_directory: true, absent: AbsentReplacement::Either };
+}
+
+/// What the conditional replacement of an absent object does. Only the witness replaces conditionally, and reads the object first.
+#[derive(Clone, Copy, Debug, Default)]
+pub enum AbsentReplacement {
+    #[default]
+    Refused,
+    Created,
+    Either,
 }
 
 /// All checks by their names, to be run in turn. The largest listing has `listed` objects, which must be above 100. Without `rot`, the checks
@@ -263,7 +272,12 @@ pub async fn conditional_replacement(bucket: &dyn Bucket, departures: Departures
     bucket.delete("swapped").await.rule("it is deleted")?;
     let gone = bucket.put_if_same("swapped", three, &first).await.rule("the answer is no error")?;
     let is_absent = matches!(bucket.head("swapped").await, Err(BucketError::NotFound { .. }));
-    ensure!(departures.replaces_absent || (gone.is_none() && is_absent), "nothing is created");
+    let is_refused = match departures.absent {
+        AbsentReplacement::Refused => true,
+        AbsentReplacement::Created => false,
+        AbsentReplacement::Either => gone.is_none(),
+    };
+    ensure_eq!([gone.is_none(), is_absent], [is_refused; 2], "the answer says whether an absent object was created");
     Ok(())
 }
 

@@ -28,7 +28,7 @@ pub async fn check_conformance(context: &Context, url: &BucketUrl, credentials: 
     // Each check would fail for the same reason.
     bucket.put_replace("first", Default::default()).await.map_err(failed)?;
     context.note(&format!("the checks write below {own}; if you interrupt them, delete what is there"));
-    let (mut report, checks) = (Report::about(format!("bucket {url}")), checks(&bucket, None, LISTED_OBJECTS, Departures::ALL));
+    let (mut report, checks) = (Report::about(format!("bucket {url}")), checks(&bucket, None, LISTED_OBJECTS, Departures::ANY));
     let task = context.task("checking the bucket", Unit::Steps, Some(checks.len() as u64));
     for (name, check) in checks {
         task.set_message(name);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use farshore_clouds::Cloud;
 use farshore_objects::conformance::faults::{self, Fault, Proxy};
-use farshore_objects::conformance::{self, Departures, refusals};
+use farshore_objects::conformance::{self, AbsentReplacement, Departures, refusals};
 use farshore_objects::{BucketError, BucketUrl, Connections, Credentials, OldVersions, check_conditions, open_with};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -66,7 +66,7 @@ async fn conforms(server: &Cloud, departures: Departures) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs MinIO, which `./verify --all servers` installs"]
 async fn minio_conforms() {
-    conforms(&Cloud::minio(), Departures { names_are_paths: true, lists_by_directory: true, replaces_absent: true }).await;
+    conforms(&Cloud::minio(), Departures { absent: AbsentReplacement::Created, ..Departures::ANY }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
