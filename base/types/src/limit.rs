@@ -1,7 +1,8 @@
 //! Decides how many transfers run at once, from the measured throughput. Clients use it for their own transfers, and a cluster's leader for
 //! the copies of all its workers together. Pure.
 //!
-//! The limit starts at two transfers. It measures the total rate, lets more run, and measures again:
+//! The limit starts at two transfers. Each short transfer that has met no queue adds one, as in TCP's slow start. Beyond that the limit
+//! measures the total rate, lets more run, and measures again:
 //! - While the rate grows almost in proportion, as it does where each transfer mostly waits for answers, the limit doubles.
 //! - Where the rate grows less, the link saturated between the two limits, and the two rates give an estimate of that point.
 //! - Where the rate grows by less than a tenth, the limit goes back, and the next attempt comes later.
@@ -42,6 +43,10 @@ const REST_MAX: Duration = Duration::from_secs(60);
 /// bucket is used fully at once.
 const QUICK: Duration = Duration::from_millis(250);
 const QUICK_MAX: u32 = 16;
+/// A transfer has met no queue if it took less than this factor of the shortest one. That counts only for those that took less than
+/// [`SHORT`], because on a thin link even the shortest one has waited for others.
+const UNQUEUED: f64 = 1.25;
+const SHORT: Duration = Duration::from_secs(1);
 
 /// The adaptive limit. All times count from one arbitrary origin.
 #[derive(Clone, Debug)]
@@ -58,8 +63,11 @@ pub struct AdaptiveLimit {
     doubles: bool,
     /// Failures before this time count as part of the previous failure.
     broken_until: Duration,
-    /// Smoothed time of a transfer.
+    /// Smoothed time and size of a transfer. The size includes [`TRANSFER_COST`].
     took: Duration,
+    bytes: u64,
+    /// The time of the shortest transfer since the limit last held none back.
+    shortest: Duration,
     /// When the next paced transfer may begin.
     next_begin: Duration,
 }
@@ -83,6 +91,8 @@ impl AdaptiveLimit {
             doubles: true,
             broken_until: Duration::ZERO,
             took: Duration::ZERO,
+            bytes: TRANSFER_COST,
+            shortest: Duration::MAX,
             next_begin: Duration::ZERO,
         }
     }
@@ -92,13 +102,14 @@ impl AdaptiveLimit {
         self.limit
     }
 
-    /// How long a transfer that could begin now should wait, so that all that may run at once are spread over the time that one takes.
-    pub fn pace(&mut self, now: Duration) -> Duration {
+    /// How long a transfer of so many bytes should wait, so that all that may run at once are spread over the time that one takes. One that is
+    /// smaller than the recent ones delays the next by so much less.
+    pub fn pace(&mut self, now: Duration, bytes: u64) -> Duration {
         if self.took < QUICK {
             return Duration::ZERO;
         }
-        let begin = self.next_begin.max(now);
-        self.next_begin = begin + (self.took / self.limit).min(GAP_MAX);
+        let (begin, share) = (self.next_begin.max(now), ((bytes + TRANSFER_COST) as f64 / self.bytes as f64).min(1.0));
+        self.next_begin = begin + (self.took / self.limit).min(GAP_MAX).mul_f64(share);
         begin - now
     }
 
@@ -109,7 +120,7 @@ impl AdaptiveLimit {
             if let Some((limit, _)) = self.before {
                 self.set(limit, now + WARM_UP);
             }
-            (self.measured, self.doubles, self.rest) = (None, true, REST_MIN);
+            (self.measured, self.doubles, self.rest, self.shortest) = (None, true, REST_MIN, Duration::MAX);
             return;
         }
         match self.measured {
@@ -164,10 +175,13 @@ impl AdaptiveLimit {
         (self.limit, self.measure_from, self.before, self.measured) = (limit, measure_from, None, None);
     }
 
-    /// A transfer succeeded.
-    pub fn succeeded(&mut self, now: Duration, took: Duration, is_full: bool) {
+    /// A transfer of so many bytes has succeeded.
+    pub fn succeeded(&mut self, now: Duration, (bytes, took): (u64, Duration), is_full: bool) {
         self.took = (self.took * (SMOOTHING - 1) + took) / SMOOTHING;
-        if is_full && took < QUICK && self.limit < self.max.min(QUICK_MAX) {
+        self.bytes = (self.bytes * u64::from(SMOOTHING - 1) + bytes + TRANSFER_COST) / u64::from(SMOOTHING);
+        self.shortest = self.shortest.min(took);
+        let is_unqueued = self.doubles && took < SHORT && took < self.shortest.mul_f64(UNQUEUED);
+        if is_full && self.limit < self.max && (is_unqueued || (took < QUICK && self.limit < QUICK_MAX)) {
             self.set(self.limit + 1, now + WARM_UP);
         }
     }
@@ -221,7 +235,7 @@ mod tests {
                 while running.len() < limit.get() as usize {
                     // Blocks do not begin all at the same moment.
                     let jitter = STEP * (running.len() as u32 * 7 % 5);
-                    let began = now + limit.pace(now);
+                    let began = now + limit.pace(now, self.block as u64);
                     running.push((began + self.overhead() + jitter, self.block, began));
                 }
                 let mut left = self.bytes_per_second * STEP.as_secs_f64();
@@ -235,7 +249,7 @@ mod tests {
                 running.retain(|(_, block, began)| {
                     if *block < 1.0 {
                         // The worker does not count the way of the lease.
-                        limit.succeeded(now, now - *began - self.delay - Duration::from_millis(50), true);
+                        limit.succeeded(now, (self.block as u64, now - *began - self.delay - Duration::from_millis(50)), true);
                     }
                     *block >= 1.0
                 });
@@ -297,7 +311,7 @@ mod tests {
             limit.broke(at(100 + 5 * second));
         }
         assert_eq!(limit.get(), 1, "something always runs");
-        limit.succeeded(at(700), Duration::from_millis(5), true);
+        limit.succeeded(at(700), (0, Duration::from_millis(5)), true);
         assert_eq!(limit.get(), 2);
     }
 
@@ -315,17 +329,29 @@ mod tests {
     fn long_transfers_begin_one_after_another_and_quick_ones_at_once() {
         let waits = |took_ms| {
             let mut limit = AdaptiveLimit { took: Duration::from_millis(took_ms), ..AdaptiveLimit::beginning_with(40, MAX) };
-            [0, 0, 0, 9].map(|second| limit.pace(Duration::from_secs(second)).as_millis())
+            [0, 0, 0, 9].map(|second| limit.pace(Duration::from_secs(second), 0).as_millis())
         };
         assert_eq!([20, 2000, 60_000].map(waits), [[0; 4], [0, 50, 100, 0], [0, 100, 200, 0]]);
     }
 
     #[test]
-    fn a_near_bucket_is_used_fully_at_once() {
-        let mut limit = AdaptiveLimit::new(MAX);
-        for transfer in 0..100 {
-            limit.succeeded(Duration::from_millis(transfer), Duration::from_millis(5), true);
-        }
-        assert_eq!(limit.get(), QUICK_MAX);
+    fn small_transfers_after_large_ones_hardly_wait() {
+        let mut limit = AdaptiveLimit::beginning_with(16, MAX);
+        (0..20).for_each(|_| limit.succeeded(Duration::ZERO, (4 << 20, Duration::from_secs(3)), false));
+        assert!((0..100).map(|_| limit.pace(Duration::ZERO, 4 << 10)).max().unwrap() < GAP_MAX);
+    }
+
+    #[test]
+    fn each_short_transfer_adds_one_until_they_queue() {
+        // Each transfer takes its round trips, or its share of a line that carries so many in that time.
+        let reached = |trips_ms: u64, carried: u32| {
+            let mut limit = AdaptiveLimit::new(MAX);
+            for _ in 0..MAX {
+                let took = Duration::from_millis(trips_ms) * limit.get().max(carried) / carried;
+                limit.succeeded(Duration::ZERO, (4 << 10, took), true);
+            }
+            limit.get()
+        };
+        assert_eq!([reached(300, 1000), reached(300, 40), reached(5, 1), reached(2000, 1000)], [MAX, 50, QUICK_MAX, FIRST]);
     }
 }

@@ -139,7 +139,7 @@ impl Slot {
         transfer: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
         let mut wait = Duration::ZERO;
-        self.slots.update(|state, now| wait = state.limit.pace(now));
+        self.slots.update(|state, now| wait = state.limit.pace(now, bytes));
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
         }
@@ -149,7 +149,7 @@ impl Slot {
         self.slots.update(|state, now| match &result {
             Ok(_) => {
                 state.ended += bytes + TRANSFER_COST;
-                state.limit.succeeded(now, began.elapsed(), is_full);
+                state.limit.succeeded(now, (bytes, began.elapsed()), is_full);
             }
             Err(error) if is_break(error) => state.limit.broke(now),
             Err(_) => {}

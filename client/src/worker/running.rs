@@ -123,7 +123,7 @@ impl RunningTasks {
                 running.moved.1 = Instant::now();
             } else if free_slots > 0 {
                 free_slots -= 1;
-                let wait = target.pace(self.started.elapsed());
+                let wait = target.pace(self.started.elapsed(), lease.block.as_ref().map_or(0, |block| block.size));
                 let task =
                     start(&self.tasks, goal, (lease, self.lessor.clone()), wait, self.results.clone(), self.listings.clone());
                 target.begin(goal, task);

@@ -51,9 +51,9 @@ impl Target {
         self.limit.get().min(u32::try_from(fitting).unwrap_or(u32::MAX)).max(1)
     }
 
-    /// How long the next task waits before it begins. `now` counts from the start of the worker.
-    pub fn pace(&mut self, now: Duration) -> Duration {
-        self.limit.pace(now)
+    /// How long the next task, which moves so many bytes, waits before it begins. `now` counts from the start of the worker.
+    pub fn pace(&mut self, now: Duration, bytes: u32) -> Duration {
+        self.limit.pace(now, bytes.into())
     }
 
     /// Adds a task.
@@ -71,7 +71,7 @@ impl Target {
             Done::Failed(_) => {}
             _ => {
                 self.meter.ended(running.progress.size());
-                self.limit.succeeded(now, running.began.elapsed(), is_full);
+                self.limit.succeeded(now, (running.progress.size(), running.began.elapsed()), is_full);
             }
         }
         running.result = Some(result);
