@@ -1,5 +1,8 @@
 //! The slots that workers offer, and a round-robin queue of the workers. No operation scans all workers, so a lease stays cheap
 //! with ten thousand of them.
+//!
+//! Workers beside the leader come first, because any other costs a further round trip for its task and its report. After a failure such a
+//! worker takes its turns with the others until it has a success, because they may reach a bucket that it does not.
 
 use farshore_types::{LocalTime, SessionId};
 use std::collections::BTreeMap;
@@ -26,19 +29,29 @@ impl Pace {
     }
 }
 
+#[derive(Default)]
 struct WorkerCapacity {
     slots: u32,
     /// That of its last copy.
     pace: Option<Pace>,
+    is_near: bool,
+    /// Whether its last task has failed.
+    has_failed: bool,
     /// The worker's key in the queue, while it is queued.
-    turn: Option<u64>,
+    turn: Option<(Rank, u64)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rank {
+    Preferred,
+    Other,
 }
 
 #[derive(Default)]
 pub(crate) struct Workers {
     offers: BTreeMap<SessionId, WorkerCapacity>,
     /// The workers that may have a free slot, in the order of service.
-    queue: BTreeMap<u64, SessionId>,
+    queue: BTreeMap<(Rank, u64), SessionId>,
     turns: u64,
 }
 
@@ -58,7 +71,7 @@ impl Workers {
             let turn = self.offers.remove(&worker).and_then(|offer| offer.turn);
             turn.and_then(|turn| self.queue.remove(&turn));
         } else if self.len() < WORKERS_MAX || self.offers.contains_key(&worker) {
-            self.offers.entry(worker).or_insert(WorkerCapacity { slots, pace: None, turn: None }).slots = slots.min(SLOTS_MAX);
+            self.offers.entry(worker).or_default().slots = slots.min(SLOTS_MAX);
             self.wait(worker);
         }
     }
@@ -71,20 +84,38 @@ impl Workers {
         self.offers.entry(worker).and_modify(|offer| offer.pace = Some(pace));
     }
 
-    /// Puts a worker at the end of the queue, unless it is in it or offers nothing.
-    pub fn wait(&mut self, worker: SessionId) {
-        if let Some(offer) = self.offers.get_mut(&worker).filter(|offer| offer.turn.is_none()) {
-            self.turns += 1;
-            offer.turn = Some(self.turns);
-            self.queue.insert(self.turns, worker);
+    pub fn set_near(&mut self, worker: SessionId) {
+        self.rank_anew(worker, |offer| !std::mem::replace(&mut offer.is_near, true));
+    }
+
+    pub fn set_failed(&mut self, worker: SessionId, has_failed: bool) {
+        self.rank_anew(worker, |offer| std::mem::replace(&mut offer.has_failed, has_failed) != has_failed && offer.is_near);
+    }
+
+    /// `change` returns whether the worker has another rank now.
+    fn rank_anew(&mut self, worker: SessionId, change: impl FnOnce(&mut WorkerCapacity) -> bool) {
+        if let Some(offer) = self.offers.get_mut(&worker)
+            && change(offer)
+        {
+            offer.turn.take().and_then(|turn| self.queue.remove(&turn));
+            self.wait(worker);
         }
     }
 
-    /// Takes the first worker out of the queue, and returns it with its slots.
-    pub fn next(&mut self) -> Option<(SessionId, u32)> {
-        let (_, worker) = self.queue.pop_first()?;
+    /// Puts a worker behind the others of its rank, unless it is in the queue or offers nothing.
+    pub fn wait(&mut self, worker: SessionId) {
+        if let Some(offer) = self.offers.get_mut(&worker).filter(|offer| offer.turn.is_none()) {
+            self.turns += 1;
+            let rank = if offer.is_near && !offer.has_failed { Rank::Preferred } else { Rank::Other };
+            self.queue.insert(*offer.turn.insert((rank, self.turns)), worker);
+        }
+    }
+
+    /// Takes the first worker of this rank or a later one out of the queue, and returns it with its rank and its slots.
+    pub fn next(&mut self, from: Rank) -> Option<(SessionId, Rank, u32)> {
+        let ((rank, _), worker) = self.queue.extract_if((from, 0).., |_, _| true).next()?;
         let offer = self.offers.get_mut(&worker).expect("a worker in the queue has an offer");
         offer.turn = None;
-        Some((worker, offer.slots))
+        Some((worker, rank, offer.slots))
     }
 }

@@ -89,6 +89,9 @@ impl Scheduler {
         let slots = if of_bucket { offer.capacity.slots_for(self.region) } else { 0 };
         self.workers.entry(worker).or_default().slots = slots;
         self.dispatcher.offer(worker, slots);
+        if offer.region == self.region && !self.is_shared {
+            self.dispatcher.prefer(worker);
+        }
         let reader = Reader { is_far: offer.region != self.region, is_stopgap: offer.scrubs == Scrubs::AsStopgap };
         self.scrubber.offer(worker, (slots > 0 && offer.scrubs != Scrubs::Never).then_some(reader));
     }

@@ -52,3 +52,24 @@ fn a_second_copy_counts_for_the_operator_s_limit() {
     finish(&mut fixture, spending, SECOND + 1000);
     assert_eq!((fixture.blocks(60 * SECOND).len(), fixture.blocks(70 * SECOND).len()), (0, 1));
 }
+
+#[test]
+fn law_39_a_near_worker_gets_the_copies_until_it_is_full_fails_or_is_slow() {
+    let (near, far) = (SLOW, OTHER);
+    let mut fixture = Fixture { dispatcher: Dispatcher::new(1000 * SECOND), ..Fixture::new() };
+    fixture.dispatcher.offer(far, 9);
+    fixture.dispatcher.offer(near, 2);
+    fixture.dispatcher.prefer(near);
+    fixture.shore.add(THERE, 3 * BLOCK);
+    let leases = fixture.leases(0);
+    assert_eq!(Vec::from_iter(leases.iter().map(|(worker, _)| *worker)), [near, near, far]);
+    leases[1..].iter().for_each(|(_, lease)| finish(&mut fixture, lease, SECOND / 100));
+    let [(worker, second)] = &fixture.leases(2 * SECOND)[..] else { panic!("no second copy") };
+    assert_eq!((*worker, block_of(second)), (far, block_of(&leases[0].1)), "although the near worker has a free slot");
+    finish(&mut fixture, second, 2 * SECOND);
+
+    fixture.shore.add(THERE, BLOCK);
+    let [(SLOW, failing)] = &fixture.leases(3 * SECOND)[..] else { panic!("the near worker gets it") };
+    fixture.dispatcher.failed(failing.task, Reason::NoSource, 3 * SECOND);
+    assert_eq!(fixture.leases(100 * SECOND)[0].0, far);
+}
