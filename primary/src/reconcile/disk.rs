@@ -6,8 +6,9 @@ use crate::machine::local;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ClusterId, LocalTime, LogIndex};
 
-/// A checkpoint is also due after so many bytes of log since the last one.
+/// A checkpoint is also due after so many bytes of log since the last one, or after the [`LOG_SHARE`] of a larger state.
 pub const CHECKPOINT_BYTES: u64 = 256 << 20;
+const LOG_SHARE: u64 = 4;
 /// Pause between two checkpoints of one node, at least.
 pub const CHECKPOINT_PAUSE_US: u64 = 5_000_000;
 /// The least and the most entries between two checkpoints of a resting group.
@@ -20,6 +21,12 @@ const SHARED_PER_RESTING_ENTRY: u64 = 20;
 /// the whole state, so a volume with more `shared` entries waits longer, up to a bound (law 27).
 pub fn resting_checkpoint_entries(shared: LogIndex) -> u64 {
     (shared.0 / SHARED_PER_RESTING_ENTRY).clamp(RESTING_ENTRIES_MIN, RESTING_ENTRIES_MAX)
+}
+
+/// After how many entries a busy group takes a checkpoint. The `configured` number counts for each [`CHECKPOINT_BYTES`] of the last one, so that
+/// an entry costs the same in a state of any size (law 27).
+pub fn busy_checkpoint_entries(configured: u64, checkpoint_bytes: u64) -> u64 {
+    configured.saturating_mul((checkpoint_bytes / CHECKPOINT_BYTES).max(1))
 }
 
 /// A task that is due.
@@ -40,6 +47,8 @@ pub struct Disk {
     pub purged: u64,
     /// The newest checkpoint's last entry.
     pub checkpoint: u64,
+    /// Its length.
+    pub checkpoint_bytes: u64,
     /// A checkpoint was found damaged and dropped.
     pub lost_checkpoint: bool,
     /// The log up to here is covered by two checkpoints; `None` before there are two.
@@ -74,7 +83,7 @@ pub fn read_by_mirrors(
 pub fn due_tasks(kv: &dyn KvRead, disk: &Disk, checkpoint_us: &mut LocalTime) -> Result<Vec<LogTask>, StorageError> {
     let mut due = vec![];
     let wanted = disk.applied.saturating_sub(disk.checkpoint) >= disk.checkpoint_entries
-        || disk.bytes_since_checkpoint >= CHECKPOINT_BYTES
+        || disk.bytes_since_checkpoint >= CHECKPOINT_BYTES.max(disk.checkpoint_bytes / LOG_SHARE)
         || (disk.lost_checkpoint && disk.applied > disk.checkpoint);
     if wanted && disk.now.saturating_sub(*checkpoint_us) >= CHECKPOINT_PAUSE_US {
         *checkpoint_us = disk.now;

@@ -316,7 +316,8 @@ fn announce_to_clients(node: &Node, lead: &mut LeaderState) -> Result<(), Propos
 async fn maintain_log(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeError> {
     let progress = node.consensus.progress();
     let Some(applied) = progress.applied.map(|id| id.index) else { return Ok(()) };
-    let checkpoint = node.checkpoints.newest().and_then(|(meta, _)| meta.last_log_id).map_or(0, |id| id.index);
+    let newest = node.checkpoints.newest().and_then(|(meta, body)| Some((meta.last_log_id?.index, body.bytes())));
+    let (checkpoint, checkpoint_bytes) = newest.unwrap_or_default();
     let most = if node.host.is_resting() { disk::resting_checkpoint_entries(node.state.header()?.index) } else { u64::MAX };
     let observed = Disk {
         cluster: node.config.cluster,
@@ -324,11 +325,12 @@ async fn maintain_log(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), Pr
         applied,
         purged: progress.purged.map_or(0, |id| id.index),
         checkpoint,
+        checkpoint_bytes,
         lost_checkpoint: node.checkpoints.lost_one(),
         purgeable: node.checkpoints.purgeable(),
         log_bytes: node.log.retained_bytes(),
         bytes_since_checkpoint: node.log.bytes_above(stored(checkpoint)),
-        checkpoint_entries: node.config.checkpoint_entries.min(most),
+        checkpoint_entries: disk::busy_checkpoint_entries(node.config.checkpoint_entries, checkpoint_bytes).min(most),
         log_retention: node.config.log_retention,
         in_use: None,
     };

@@ -1,6 +1,7 @@
 //! Decides how long the reconcile loop pauses. A round proposes one entry for the jobs, so the usual pause would make a job that walks a large
 //! tree take minutes. While such a job lasts, the loop pauses only for as long as its last round took. So writers wait behind at most one of the
-//! job's entries, and have at least half of the time to themselves unless a round takes longer than the usual pause.
+//! job's entries, and have at least half of the time to themselves unless a round takes longer than the usual pause. The same holds
+//! while a backlog of removed files is freed.
 
 use farshore_types::JobId;
 use std::time::Duration;
@@ -19,6 +20,8 @@ pub struct Pace {
     steps: u32,
     /// Whether the present round has such an entry.
     is_walking: bool,
+    /// Whether the present round frees one page of removed files among several.
+    pub has_backlog: bool,
 }
 
 impl Pace {
@@ -31,7 +34,8 @@ impl Pace {
 
     /// Ends a round that took so long, and returns the pause after it.
     pub fn pause(&mut self, took: Duration) -> Duration {
-        if std::mem::take(&mut self.is_walking) && self.steps > SHORT_STEPS { took.clamp(PAUSE_MIN, ROUND) } else { ROUND }
+        let is_long_walk = std::mem::take(&mut self.is_walking) && self.steps > SHORT_STEPS;
+        if std::mem::take(&mut self.has_backlog) || is_long_walk { took.clamp(PAUSE_MIN, ROUND) } else { ROUND }
     }
 }
 

@@ -419,7 +419,8 @@ pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Plan
         ends.extend(pinned.into_iter().min());
     }
     // The next round may free more: what these sessions hold, what a mirror has reported by then, and the rest of a backlog.
-    memory.orphan_hint = !ends.is_empty() || awaits_report || (has_other_pages && !free.is_empty());
+    memory.pace.has_backlog = has_other_pages && !free.is_empty();
+    memory.orphan_hint = !ends.is_empty() || awaits_report || memory.pace.has_backlog;
     let mut commands: Vec<Command> = ends.into_iter().map(|(heard, session)| Command::Expire { session, heard }).collect();
     if !free.is_empty() {
         commands.push(Command::Control(Control::Purge { inos: free }));

@@ -54,6 +54,14 @@ impl SnapshotBody {
         }
     }
 
+    /// The length; 0 if the file is lost, which its readers find out.
+    pub fn bytes(&self) -> u64 {
+        match self {
+            SnapshotBody::File(path) => path.metadata().map_or(0, |file| file.len()),
+            SnapshotBody::Memory(bytes) => bytes.len() as u64,
+        }
+    }
+
     /// Whether anybody but the list of checkpoints holds a clone.
     fn is_in_use(&self) -> bool {
         let clones = match self {

@@ -72,3 +72,23 @@ fn law_27_a_resting_volume_of_any_size_keeps_a_bounded_log() {
         assert_eq!(longest, kept_max, "{shared} shared entries");
     }
 }
+
+#[test]
+fn law_27_checkpoints_copy_no_more_for_an_entry_of_a_large_volume_than_for_one_of_a_small_one() {
+    let primary = Primary::new();
+    let kv = primary.store.read().unwrap();
+    let copied = |checkpoint_bytes: u64, entry_bytes: u64| {
+        let checkpoint_entries = crate::reconcile::disk::busy_checkpoint_entries(100_000, checkpoint_bytes);
+        let (mut disk, mut copied) = (Disk { now: LED, checkpoint_bytes, checkpoint_entries, ..Disk::default() }, 0);
+        for applied in (0..=8_000_000).step_by(10_000) {
+            (disk.applied, disk.bytes_since_checkpoint) = (applied, (applied - disk.checkpoint) * entry_bytes);
+            if due_tasks(&*kv, &disk, &mut 0).unwrap() == [LogTask::Checkpoint] {
+                (disk.checkpoint, copied) = (applied, copied + checkpoint_bytes);
+            }
+        }
+        copied
+    };
+    for entry_bytes in [100, 10_000] {
+        assert!((1..=copied(1 << 30, entry_bytes) * 11 / 10).contains(&copied(10 << 30, entry_bytes)));
+    }
+}

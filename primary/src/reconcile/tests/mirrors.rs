@@ -140,6 +140,7 @@ fn the_orphans_that_have_gathered_behind_a_mirror_are_purged_without_pauses() {
         let due = leader.search(PAST_GRACE);
         assert_eq!(due, [purge(page)]);
         assert!(leader.memory.orphan_hint);
+        assert_eq!(leader.memory.pace.pause(Duration::from_millis(9)), Duration::from_millis(9), "as long as the round took");
         leader.primary.execute(due);
     }
     assert!(leader.search(PAST_GRACE).is_empty() && !leader.memory.orphan_hint);
