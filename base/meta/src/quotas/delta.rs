@@ -137,6 +137,11 @@ fn recounted_names(
 
 /// A directory, and all that are above it.
 pub(crate) fn ancestry(shared: &impl SharedRead, parents: &Parents, directory: Ino) -> Result<Vec<Ino>, StorageError> {
+    way_up(shared, parents, directory, &BTreeSet::new())
+}
+
+/// As [`ancestry`], but the way ends with the first directory that is `known`.
+fn way_up(shared: &impl SharedRead, parents: &Parents, directory: Ino, known: &BTreeSet<Ino>) -> Result<Vec<Ino>, StorageError> {
     let (mut found, mut next) = (Vec::new(), Some(directory));
     while let Some(at) = next {
         // In a circle, the walk meets the directory that it had reached after half as many steps (Floyd's method).
@@ -145,6 +150,7 @@ pub(crate) fn ancestry(shared: &impl SharedRead, parents: &Parents, directory: I
         }
         found.push(at);
         next = match parents.get(&at) {
+            _ if known.contains(&at) => None,
             Some(parent) => *parent,
             None if at == Ino::ROOT => None,
             None => shared.row::<Inode>(&key::inode(at))?.and_then(|inode| only_parent(at, &inode)),
@@ -268,15 +274,26 @@ impl Deltas {
         }
     }
 
+    /// Reads each directory once, however many of those below it have changed.
     fn pass_up(&mut self, shared: &impl SharedRead, parents: &Parents) -> Result<(), StorageError> {
-        for (directory, delta) in std::mem::take(&mut self.direct) {
-            let way = ancestry(shared, parents, directory)?;
-            if let (true, [.., top, Ino::ROOT]) = (self.has_zones, &way[..]) {
-                anchors::of_top(shared, *top)?.into_iter().for_each(|anchor| self.parts.entry(anchor).or_default().add(delta, 1));
+        let (mut sums, mut known, mut ways) = (std::mem::take(&mut self.direct), BTreeSet::new(), Vec::new());
+        for directory in sums.keys() {
+            let way = way_up(shared, parents, *directory, &known)?;
+            known.extend(way.iter().copied());
+            ways.push(way);
+        }
+        // A way ends at a directory of an earlier one, so the later ways come first.
+        for &[below, above] in ways.iter().rev().flat_map(|way| way.array_windows()) {
+            let delta = sums.get(&below).copied().unwrap_or_default();
+            sums.entry(above).or_default().add(delta, 1);
+            if self.has_zones && above == Ino::ROOT {
+                anchors::of_top(shared, below)?
+                    .into_iter()
+                    .for_each(|anchor| self.parts.entry(anchor).or_default().add(delta, 1));
             }
-            for above in way {
-                self.targets.entry(QuotaTarget::Directory(above)).or_default().add(delta, 1);
-            }
+        }
+        for (directory, delta) in sums {
+            self.targets.entry(QuotaTarget::Directory(directory)).or_default().add(delta, 1);
         }
         Ok(())
     }

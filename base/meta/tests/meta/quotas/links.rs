@@ -1,4 +1,4 @@
-//! What the further links of a file cost while usage is counted.
+//! What the further links of a file, and the depth of a tree, cost while usage is counted.
 
 use super::*;
 
@@ -26,4 +26,19 @@ fn reads_beside(links: usize) -> [usize; 6] {
 #[test]
 fn law_27_a_change_that_keeps_a_files_space_costs_the_same_with_any_number_of_links() {
     assert_eq!(reads_beside(3000), reads_beside(3));
+}
+
+#[test]
+fn law_27_the_count_of_a_deep_tree_costs_no_more_than_its_directories() {
+    let reads = |depth: usize| {
+        let (mut h, dir, target) = with_directory(0, 1 << 20);
+        h.nest(dir, "d", depth);
+        let kv = crate::support::large::Counting::new(h.store.write().unwrap());
+        assert_eq!(farshore_meta::miscounts(&kv).unwrap(), []);
+        let reads = kv.reads.get();
+        drop(kv);
+        assert_eq!(used(&h, target).1, depth as u64);
+        reads
+    };
+    assert!(reads(500) <= 10 * reads(50));
 }
