@@ -390,8 +390,8 @@ pub(crate) async fn walk(volume: &Volume, top: Ino, mut visit: impl FnMut(&Attr)
     while let Some((path, found)) = tree.next().await {
         match found {
             // It was removed since its parent was listed.
-            Err(error) if !path.is_empty() && error.is(farshore_types::ErrorKind::Stale) => {}
-            Ok(_) if path.is_empty() => {}
+            Err(error) if !path.is_top() && error.is(farshore_types::ErrorKind::Stale) => {}
+            Ok(_) if path.is_top() => {}
             found => visit(&found?),
         }
     }

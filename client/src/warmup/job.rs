@@ -10,9 +10,9 @@ use crate::volume::FileHandle;
 use crate::volume::OpenFlags;
 use crate::volume::read::blocks::{BlockError, NotKept};
 use farshore_types::name::quoted;
-use farshore_types::{Attr, CHUNK_SIZE, ErrorKind, Ino, Locked, NodeKind};
+use farshore_types::{Attr, CHUNK_SIZE, ErrorKind, Ino, Locked, NodeKind, SeekTarget};
 use futures::stream::{self, StreamExt, TryStreamExt};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -121,11 +121,11 @@ impl Job {
         };
         let work =
             inodes().take_until(self.stopped()).for_each_concurrent(self.start.threads as usize, |(path, found)| async move {
-                match found {
-                    Ok(file) if file.kind == NodeKind::File => self.file(&path, &file).await,
-                    Ok(_) => {}
-                    Err(error) => self.missed(&path, error.into()),
-                }
+                let done = match found {
+                    Ok(file) if file.kind == NodeKind::File => self.file(&file).await,
+                    other => other.map(drop).map_err(Unfinished::from),
+                };
+                done.unwrap_or_else(|why| self.missed(&path.to_vec(), why));
             });
         let count = async {
             tokio::time::sleep(COUNT_AFTER).await;
@@ -177,26 +177,22 @@ impl Job {
         }
     }
 
-    async fn file(&self, path: &[u8], file: &Attr) {
+    async fn file(&self, file: &Attr) -> Result<(), Unfinished> {
         // The open is never cancelled, so that its handle is released even if the job stops.
-        let flags = OpenFlags { read: true, ..OpenFlags::default() };
-        let done = match self.volume.open(file.ino, flags).await {
-            Ok((handle, _)) => {
-                let done = tokio::select! {
-                    done = self.blocks(&handle) => done,
-                    () = self.stopped() => return self.volume.release_reader(handle).await,
-                };
-                self.volume.release_reader(handle).await;
-                done
-            }
+        let handle = match self.volume.open(file.ino, OpenFlags { read: true, ..OpenFlags::default() }).await {
             // It was removed meanwhile.
-            Err(error) if error.is(ErrorKind::Stale) || error.is(ErrorKind::NotFound) => return,
-            Err(error) => Err(error.into()),
+            Err(error) if error.is(ErrorKind::Stale) || error.is(ErrorKind::NotFound) => return Ok(()),
+            opened => opened?.0,
         };
-        match done {
-            Ok(()) => self.state().figures.files += 1,
-            Err(why) => self.missed(path, why),
+        let done = tokio::select! {
+            done = self.blocks(&handle) => Some(done),
+            () = self.stopped() => None,
+        };
+        self.volume.release_reader(handle).await;
+        if done.transpose()?.is_some() {
+            self.state().figures.files += 1;
         }
+        Ok(())
     }
 
     async fn blocks(&self, handle: &FileHandle) -> Result<(), Unfinished> {
@@ -212,8 +208,27 @@ impl Job {
 
     async fn pass(&self, handle: &FileHandle, progress: &FileProgress) -> Result<(), Unfinished> {
         let size = self.volume.committed_size(handle).await?;
-        let chunks = stream::iter(0..size.div_ceil(CHUNK_SIZE) as u32);
-        let chunks = chunks.map(|chunk| self.volume.blocks_in(handle, chunk, size)).buffered(CHUNKS_AHEAD);
+        // Each step has the bytes of the chunks without data, and the beginning of the chunk after them.
+        let steps = stream::try_unfold(0, |at| async move {
+            if at >= size {
+                return Ok(None);
+            }
+            let data = self.volume.seek(handle, at, SeekTarget::Data).await?.filter(|data| *data < size);
+            let start = data.map_or(size, |data| data - data % CHUNK_SIZE);
+            Ok::<_, FsError>(Some(((start - at, start), start + CHUNK_SIZE)))
+        });
+        let of_step = |(skipped, start): (u64, u64)| async move {
+            let mut blocks = if start < size {
+                self.volume.blocks_in(handle, (start / CHUNK_SIZE) as u32, size).await?
+            } else {
+                BTreeMap::new()
+            };
+            if skipped > 0 {
+                *blocks.entry(None).or_default() += skipped;
+            }
+            Ok(blocks)
+        };
+        let chunks = steps.boxed().map_ok(of_step).try_buffered(CHUNKS_AHEAD).boxed();
         let blocks = chunks
             .map_ok(|blocks| stream::iter(blocks.into_iter().map(Ok::<_, FsError>)))
             .try_flatten()

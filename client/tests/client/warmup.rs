@@ -92,6 +92,27 @@ async fn after_a_warm_up_everything_is_read_without_a_bucket() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_27_a_warm_up_asks_nothing_about_the_holes_of_a_file() {
+    let mut queries = vec![];
+    for length in [1u64 << 36, 10 << 36] {
+        let world = World::start().await;
+        let writer = world.client("us-east").await;
+        let file = create(&writer, "sparse").await;
+        for offset in [5, length / 2] {
+            writer.write(&file, offset, "data".into()).await.unwrap();
+        }
+        writer.extend(&file, length).await.unwrap();
+        writer.release(file).await.unwrap();
+        writer.shutdown().await.unwrap();
+        let volume = client(&world).await;
+        assert_eq!(bytes(&all(&volume, CacheAction::Check).await), (length, length - 8));
+        let asked = world.cluster.state.asked.lock().unwrap().clone();
+        queries.push(asked.iter().filter(|query| matches!(query, Query::Slices { .. } | Query::Seek { .. })).count());
+    }
+    assert!(queries.iter().all(|count| *count < 10), "{queries:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_what_a_client_writes_only_short_blocks_are_cached_unless_all_are_wanted() {
     for cache_writes in [false, true] {
         let world = World::start().await;
