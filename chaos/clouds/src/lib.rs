@@ -116,7 +116,7 @@ impl Cloud {
         self.file("owner.keys")
     }
 
-    /// Another of the cloud's files: `wrong.keys`, `no_listing.keys`, `expired.keys` (not moto) or `sas.keys` (only Azurite).
+    /// Another of the cloud's files: `wrong.keys`, `no_listing.keys`, `expired.keys` (only Azurite) or `sas.keys` (only Azurite).
     pub fn file(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }

@@ -22,7 +22,9 @@ pub(crate) fn of(target: Target<'_>, error: &Error, has_expired: bool) -> Failur
                 (_, "BlobAlreadyExists" | "ConditionNotMet") => Failure::Unmet(target.other(detail)),
                 // Any other 412, such as for another client's lease, does not mean that the request's own condition failed.
                 (412, _) => Failure::Final(target.other(detail)),
-                (401 | 403, _) if has_expired || text("AuthenticationErrorDetail").contains("expired") => target.expired(detail),
+                (401 | 403, _) if has_expired || text("AuthenticationErrorDetail").contains("Signed expiry time") => {
+                    target.expired(detail)
+                }
                 // A wrong key and a wrong clock have the same code.
                 (_, "AuthenticationFailed") => target.denied(detail, Refusal::Unspecified),
                 // The content was changed on its way.

@@ -31,7 +31,8 @@ fn answered(target: Target<'_>, status: u16, error: &Error) -> Failure {
     match status {
         404 if says("bucket does not exist") => target.no_bucket(),
         404 if says("no such object") || is_from_google(error) => target.no_object(),
-        401 if says("expired") => target.expired(detail),
+        // A policy of the organisation has refused the request, whatever its own condition is.
+        412 if says("constraint") => Failure::Final(target.other(detail)),
         // The content was changed on its way.
         400 if says("crc32c") => Failure::Again(target.unreachable(detail)),
         _ => target.status(status, detail),

@@ -45,8 +45,11 @@ pub(crate) fn old_versions(lifecycle: Lifecycle, directory: &str) -> OldVersions
     let deleting = lifecycle.rule.into_iter().filter(|rule| rule.action.as_ref().is_some_and(|action| action.r#type == "Delete"));
     let covers = |when: &Condition| {
         let has_prefix = when.matches_prefix.is_empty() || when.matches_prefix.iter().any(|prefix| directory.starts_with(prefix));
+        let has_date =
+            when.created_before.is_some() || when.noncurrent_time_before.is_some() || when.custom_time_before.is_some();
+        let is_narrow = has_date || when.days_since_custom_time.is_some() || !when.matches_storage_class.is_empty();
         // A deleted block has no newer version.
-        has_prefix && when.matches_suffix.is_empty() && when.num_newer_versions.unwrap_or(0) == 0
+        has_prefix && !is_narrow && when.matches_suffix.is_empty() && when.num_newer_versions.unwrap_or(0) == 0
     };
     let days =
         |when: Condition| when.days_since_noncurrent_time.or((when.is_live == Some(false)).then_some(when.age_days.unwrap_or(0)));

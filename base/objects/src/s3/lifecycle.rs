@@ -39,7 +39,8 @@ pub(super) async fn rules(client: &Client, url: &BucketUrl, target: Target<'_>) 
 pub(super) async fn old_versions(client: &Client, bucket: &str, target: Target<'_>) -> OldVersions {
     let Ok(Some(rules)) = enabled(client, bucket, target).await else { return OldVersions::KeptUnlessRule };
     let directory = target.directory();
-    let ends = rules.iter().filter(|rule| directory.starts_with(prefix(rule))).filter_map(Rule::noncurrent_version_expiration);
+    let ends = rules.iter().filter(|rule| directory.starts_with(prefix(rule)) && !bounds_size(rule));
+    let ends = ends.filter_map(Rule::noncurrent_version_expiration);
     // A rule that keeps the newest of the old versions keeps each deleted block, which has only one.
     OldVersions::expiring(
         ends.filter(|end| end.newer_noncurrent_versions().unwrap_or(0) == 0).filter_map(|end| end.noncurrent_days()),
@@ -72,6 +73,13 @@ async fn enabled(client: &Client, bucket: &str, target: Target<'_>) -> Result<Op
         Err(error) if error.raw_response().is_some_and(|raw| matches!(raw.status().as_u16(), 405 | 501)) => Ok(None),
         Err(error) => Err(target.failure(&error)),
     }
+}
+
+fn bounds_size(rule: &Rule) -> bool {
+    rule.filter().is_some_and(|filter| {
+        let of_all = filter.and().and_then(|all| all.object_size_greater_than().or(all.object_size_less_than()));
+        filter.object_size_greater_than().or(filter.object_size_less_than()).or(of_all).is_some()
+    })
 }
 
 #[allow(deprecated, reason = "old rules have their prefix outside a filter")]

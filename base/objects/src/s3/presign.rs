@@ -19,7 +19,9 @@ impl S3 {
         upload: Option<&PartSums>,
         at: SystemTime,
     ) -> Result<Presigned, Failure> {
-        let (client, checksums) = (self.client(target).await?, self.checksums.get().copied().unwrap_or(Checksums::Md5));
+        // Amazon verifies the CRC, and refuses a `Content-MD5` that is not signed.
+        let usual = if self.url.is_cloud() { Checksums::Crc32c } else { Checksums::Md5 };
+        let (client, checksums) = (self.client(target).await?, self.checksums.get().copied().unwrap_or(usual));
         let config = PresigningConfig::builder().start_time(at).expires_in(SIGNATURE_LIFETIME).build();
         let config = config.expect("the lifetime is below a week");
         let request = match upload {

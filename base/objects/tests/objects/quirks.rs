@@ -190,7 +190,8 @@ async fn archive_tiers_are_a_harmful_rule_for_objects_that_come_into_intelligent
 async fn old_versions_expire_only_by_a_rule_that_covers_all_of_them() {
     let found = async |version: &'static str, prefix: &'static str, more: &'static str| {
         let end = format!("<NoncurrentVersionExpiration><NoncurrentDays>3</NoncurrentDays>{more}</NoncurrentVersionExpiration>");
-        let rule = format!("<Rule><Status>Enabled</Status><Filter><Prefix>{prefix}</Prefix></Filter>{end}</Rule>");
+        let filter = if prefix.starts_with('<') { prefix.to_owned() } else { format!("<Prefix>{prefix}</Prefix>") };
+        let rule = format!("<Rule><Status>Enabled</Status><Filter>{filter}</Filter>{end}</Rule>");
         let bucket = replying(move |head| match head.starts_with("HEAD") {
             true => answer("200 OK", &format!("x-amz-version-id: {version}\r\n"), ""),
             false if prefix == "secret" => error("403 Forbidden", "AccessDenied", ""),
@@ -202,6 +203,7 @@ async fn old_versions_expire_only_by_a_rule_that_covers_all_of_them() {
     assert_eq!(found("7", "demo/", "").await, OldVersions::Expire { days: 3 });
     assert_eq!(found("7", "demo/pro", "").await, OldVersions::Kept);
     assert_eq!(found("7", "", "<NewerNoncurrentVersions>1</NewerNoncurrentVersions>").await, OldVersions::Kept);
+    assert_eq!(found("7", "<ObjectSizeGreaterThan>9</ObjectSizeGreaterThan>", "").await, OldVersions::Kept);
     assert_eq!(found("7", "secret", "").await, OldVersions::KeptUnlessRule);
 }
 

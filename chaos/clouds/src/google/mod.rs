@@ -55,7 +55,7 @@ impl State {
 impl Fake {
     /// Writes the files of keys into `directory`, and listens.
     pub fn start(directory: &Path) -> io::Result<(Fake, SocketAddr)> {
-        for user in ["owner", "no_listing", "expired", "wrong"] {
+        for user in ["owner", "no_listing", "wrong"] {
             std::fs::write(directory.join(format!("{user}.keys")), format!("access_token=canary-{user}\n"))?;
         }
         let listener = std::net::TcpListener::bind(LISTEN)?;

@@ -38,7 +38,7 @@ pub(super) fn admit(request: &Request<Bytes>, bucket: &str, lists: bool) -> Resu
         Some("owner" | "no_listing") if matches!(bucket, "shore" | "aging" | "guarded") => Ok(()),
         Some("owner" | "no_listing") => Err((404, "The specified bucket does not exist.")),
         None if bucket == "public" => Ok(()),
-        Some("expired") => Err((401, "The access token has expired.")),
+        // Google says the same of a token that has expired.
         _ => Err((401, "Invalid Credentials")),
     }
 }

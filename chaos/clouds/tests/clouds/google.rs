@@ -27,7 +27,6 @@ async fn the_fake_says_what_it_refuses() {
     let cloud = Cloud::google();
     let site = Site::of(&cloud);
     site.tells_refusals().await;
-    refusals::expired_keys(&*site.refused("expired").await).await;
     assert!(refusal(&cloud.url(), Credentials::new("access", "canary")).await.contains("service account"));
     stops_and_dies(cloud).await;
 }
@@ -96,4 +95,13 @@ async fn only_googles_own_404_is_an_absent_object() {
         let error = bucket.get("x").await.unwrap_err();
         assert_eq!((matches!(error, BucketError::NotFound { .. }), error.is_transient()), (is_absent, !is_absent), "{error}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_by_a_policy_is_no_lost_race() {
+    let body = r#"{"error": {"code": 412, "message": "Request violates constraint 'constraints/storage.secureHttpTransport'"}}"#;
+    let address = serve(move |_| answer("412 Precondition Failed", "content-type: application/json\r\n", body)).await;
+    let bucket = open(&format!("gs://shore?endpoint=http://{address}"), token(), Connections::default()).await.unwrap();
+    let error = bucket.put_if_same("x", Bytes::new(), &farshore_objects::Tag("1".to_owned())).await.unwrap_err();
+    assert!(error.to_string().contains("violates constraint"), "{error}");
 }
