@@ -81,4 +81,9 @@ impl BucketError {
     pub fn is_transient(&self) -> bool {
         matches!(self, BucketError::Unreachable { .. } | BucketError::Throttled { .. } | BucketError::TooManyFiles { .. })
     }
+
+    /// Whether the chain of Amazon's SDK has found no keys. It has no error type for that, and a later search may find some.
+    pub fn is_empty_chain(&self) -> bool {
+        self.to_string().contains("no credentials found in chain")
+    }
 }

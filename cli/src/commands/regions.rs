@@ -155,7 +155,7 @@ impl Subject {
         let beside =
             location.file().unwrap_or_else(|| deployment.dir.topology()).with_file_name(format!("{region}{KEYS_SUFFIX}"));
         let own = Host::load(&deployment.dir)?;
-        unit_environment::check_further(own.as_ref(), Some(&source))?;
+        unit_environment::check_further(own.as_ref(), Some(&source), url.kind())?;
         let (entry, keys) = source.declared(&url, &beside, own.is_some())?;
         let origin = Origin::of(Some(&source), keys.as_ref(), own.is_some_and(|own| own.has_units))?;
         options.credentials = Some(entry);

@@ -8,8 +8,6 @@ use std::time::Duration;
 
 /// How long the search for keys may take. After that the mount goes on, and waits for its bucket as usual.
 const SEARCH_MAX: Duration = Duration::from_secs(10);
-/// What Amazon's SDK says when its chain has found no keys. It has no error type for that.
-const NO_KEYS: &str = "no credentials found in chain";
 
 /// Fails if the command line names a bucket of S3 for which neither it, nor the topology, nor this machine has keys. The client
 /// would take that for a bucket that is not up yet, and wait.
@@ -28,5 +26,5 @@ pub async fn check_keys(config: &ClientConfig) -> Result<(), CliError> {
 
 async fn lacks_keys(url: &BucketUrl) -> bool {
     let Ok(bucket) = farshore_objects::open(url, None).await else { return false };
-    bucket.list("", None, 1).await.is_err_and(|error| error.to_string().contains(NO_KEYS))
+    bucket.list("", None, 1).await.is_err_and(|error| error.is_empty_chain())
 }

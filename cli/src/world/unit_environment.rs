@@ -115,11 +115,14 @@ fn check_set(lines: &Variables, prefix: &str, fix: &str) -> Result<(), CliError>
     }
 }
 
+fn own_variables() -> Variables {
+    std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect()
+}
+
 /// The text of the host's file: what it has, and what this command has. Fails if the units could not use a bucket. Changes nothing.
 pub fn plan(host: &Host, topology: &Topology) -> Result<String, CliError> {
-    let own = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let mut lines = known(host);
-    lines.extend(needed(topology, own.collect())?.iter().map(|(name, value)| (name.clone(), line(name, value))));
+    lines.extend(needed(topology, own_variables())?.iter().map(|(name, value)| (name.clone(), line(name, value))));
     for bucket in buckets(topology) {
         if let Credentials::Env(prefix) = &bucket.credentials {
             check_set(&lines, prefix, "set these variables, and repeat the command")?;
@@ -134,12 +137,27 @@ pub fn write(host: &Host, topology: &Topology) -> Result<(), CliError> {
     if text.is_empty() { Ok(()) } else { Ok(tls::write(&units::environment_file(host), &text)?) }
 }
 
-/// Refuses variables as the credentials of a further region, unless the host's units have them.
-pub fn check_further(host: Option<&Host>, source: Option<&Source>) -> Result<(), CliError> {
-    match (host, source) {
-        (Some(host), Some(Source::Env(prefix))) if host.has_units => check_set(&known(host), prefix, USE_A_FILE),
-        _ => Ok(()),
-    }
+/// Refuses credentials of a further region that this command finds in variables or in its home directory, unless the host's units have them.
+pub fn check_further(host: Option<&Host>, source: Option<&Source>, kind: BucketKind) -> Result<(), CliError> {
+    let Some(lines) = host.filter(|host| host.has_units && !units::has_own_environment()).map(known) else { return Ok(()) };
+    let lacking = match source {
+        Some(Source::Env(prefix)) => return check_set(&lines, prefix, USE_A_FILE),
+        Some(Source::Chain(_)) => {
+            let ((starts, files), own) = (chain(kind), own_variables());
+            let is_read = |name: &str, value: &str| match name {
+                "HOME" => files.iter().any(|file| Path::new(value).join(file).exists()),
+                _ => !value.is_empty() && starts.iter().any(|start| name.starts_with(start)),
+            };
+            own.into_iter().find(|(name, value)| is_read(name, value) && !lines.contains_key(name))
+        }
+        _ => None,
+    };
+    lacking.map_or(Ok(()), |(name, _)| {
+        Err(CliError::usage(
+            format!("the units would not have ${name}, by which the cloud's chain finds credentials"),
+            USE_A_FILE,
+        ))
+    })
 }
 
 #[cfg(test)]

@@ -232,7 +232,7 @@ async fn check_keys(deployment: &Deployment, before: &Declaration, after: &Decla
                 |error: Error| Error { what: format!("{name} has changed, and no other host gets it: {}", error.what), ..error };
             try_keys(&*bucket, &whole, region).await.map_err(what)?;
         }
-        deployment.context.note(&format!("all hosts get the new credentials in {name}; clients need new token files"));
+        deployment.context.note(&format!("all hosts get the new credentials in {name}"));
     }
     Ok(())
 }

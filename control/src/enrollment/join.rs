@@ -8,12 +8,13 @@ use super::{key_copies, seat};
 use crate::apply::{ApplyOptions, Change};
 use crate::deployment::record::Record;
 use crate::deployment::running::recorded;
-use crate::deployment::{Directory, tls};
+use crate::deployment::{Directory, storage, tls};
 use crate::setup::{bootstrap, hosts};
 use crate::{Context, Deployment, Error, Location, io_error};
 use farshore_disk::text;
 use farshore_macros::boxed;
-use farshore_types::topology::{NodeSpec, Topology};
+use farshore_objects::BucketError;
+use farshore_types::topology::{Credentials, NodeSpec, Topology};
 use farshore_wire::admin_client::{AdminClient, AdminError};
 use farshore_wire::authority;
 use farshore_wire::base64::Base64;
@@ -222,6 +223,7 @@ impl Invitation {
         deployment.topology = seat::with_node(&before, node, &self.region, bucket)?;
         record.number(&mut deployment.topology);
         prepare(&deployment.topology)?;
+        check_own_keys(&deployment, &before).await?;
         let keys = bucket.and_then(|it| it.keys.as_ref()).filter(|_| before.region(&self.region).is_none());
         let file = before.base_dir().join(format!("{}{}", self.region, declaration::KEYS_SUFFIX));
         keys.map(|keys| tls::write(&file, keys).and_then(|()| key_copies::remember(&deployment.dir, &file))).transpose()?;
@@ -238,4 +240,27 @@ impl Invitation {
         let is_overtaken = Declaration::load(&change.difference.deployment.dir)?.is_some_and(|now| now.text != text);
         Ok((!is_overtaken && declaration::try_declare(&change.difference.deployment).await?).then_some(change))
     }
+}
+
+/// Refuses a host whose own chain or variables do not open the buckets that the others use. Its node would serve no token, and its worker copy
+/// nothing. A bucket that is down must not keep a lost host from being replaced.
+async fn check_own_keys(deployment: &Deployment, topology: &Topology) -> Result<(), Error> {
+    for region in topology.regions().iter().filter(|it| matches!(it.bucket.credentials, Credentials::Chain | Credentials::Env(_)))
+    {
+        let Some(volume) = topology.volumes_in(&region.name).next() else { continue };
+        let (bucket, prefix) = (storage::open_bucket(&deployment.dir, topology, region).await?, format!("{}/", volume.name));
+        let why = match tokio::time::timeout(SILENT_MAX, bucket.list(&prefix, None, 1)).await {
+            Ok(Ok(_)) => continue,
+            Ok(Err(error))
+                if error.is_empty_chain() || matches!(error, BucketError::Denied { .. } | BucketError::Expired { .. }) =>
+            {
+                let fix = "give this host a role or the variables that the other hosts have, and repeat the command";
+                return Err(Error::refused(format!("this host cannot use the bucket of {}: {error}", region.name), fix));
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "it does not answer".to_owned(),
+        };
+        deployment.context.note(&format!("this host's credentials for the bucket of {} were not tried: {why}", region.name));
+    }
+    Ok(())
 }

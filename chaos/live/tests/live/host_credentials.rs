@@ -57,11 +57,13 @@ fn the_units_get_the_variables_and_the_home_of_the_command_or_it_refuses() {
     machines.run("va1", &format!("[ -z \"$(ls /etc/farshore)\" ]; {found}; {INVITE}"));
     assert_eq!(machines.run("va1", "stat -c %a /etc/farshore/units.env"), "600\n");
     machines.refused("va2", JOIN, "would not have $MINE_ACCESS_KEY");
+    machines.refused("va2", &format!("{variables} MINE_ACCESS_KEY=other; {JOIN}"), "this host cannot use the bucket of main");
     machines.run("va1", "! grep second /etc/farshore/topology.toml");
     machines.run("va2", &format!("{variables}; {JOIN}"));
     soon(&machines, "va2", "grep -z ^MINE_SECRET_KEY=secret /proc/$(cat /run/farshore-node-worker@second)/environ");
     let target = "farshore replication enable files --target far --bucket s3+http://10.1.0.20:9000/office/far";
     machines.refused("va1", &format!("{target} --credentials env=OTHER"), "would not have $OTHER_ACCESS_KEY");
+    machines.refused("va1", &format!("AWS_ACCESS_KEY_ID=first AWS_SECRET_ACCESS_KEY=secret {target}"), "would not have $AWS_");
 
     // Only the worker's unit copies to the target, and only the profile in a home directory opens both buckets.
     let profile = "mkdir -p /var/me/.aws; export HOME=/var/me SSL_CERT_FILE=/var/me/ca.pem
@@ -72,4 +74,8 @@ fn the_units_get_the_variables_and_the_home_of_the_command_or_it_refuses() {
     machines.run("va2", &format!("{profile}; {again}; echo one >one; farshore cp one files:/; {target}"));
     machines.run("va2", &format!("{profile}; farshore wait files:/one --region far --data"));
     machines.run("va2", "grep -z ^HOME=/var/me /proc/$(cat /run/farshore-node-worker@main-1)/environ");
+    machines.run("va1", "farshore down --purge --dir /var/lib/farshore");
+    machines.run("va2", "HOME=/var/me farshore node invite third --out ../va1/invitation");
+    let join = "AWS_EC2_METADATA_DISABLED=true farshore node join invitation --listen 10.1.0.11";
+    machines.refused("va1", join, "no credentials found in chain");
 }

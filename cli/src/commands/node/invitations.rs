@@ -74,7 +74,7 @@ fn new_bucket(args: &InviteArgs, own: Option<&Host>) -> Result<(Option<NewBucket
         .map_err(|error| CliError::usage(format!("--bucket: {}", error.rule), error.fix))?;
     let file = format!("{region}{KEYS_SUFFIX}");
     let source = args.credentials.get(&url)?;
-    unit_environment::check_further(own, source.as_ref())?;
+    unit_environment::check_further(own, source.as_ref(), url.kind())?;
     let (credentials, keys) = source.as_ref().map(|source| source.declared(&url, file.as_ref(), true)).transpose()?.unzip();
     let bucket = NewBucket { url: url.to_string(), credentials, keys: keys.flatten() };
     let origin = Origin::of(source.as_ref(), bucket.keys.as_ref(), own.is_some_and(|own| own.has_units))?;
