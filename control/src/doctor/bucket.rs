@@ -8,7 +8,7 @@ use crate::deployment::record::Record;
 use crate::deployment::secrets;
 use crate::deployment::storage;
 use bytes::Bytes;
-use farshore_objects::{Bucket, BucketError, LifecycleRule, check_conditions, patiently};
+use farshore_objects::{Bucket, BucketError, LifecycleRule, Located, check_conditions, patiently};
 use farshore_types::topology::{BucketSpec, RegionSpec, VolumeSpec};
 use farshore_types::{BucketIdentity, BucketUrl};
 use farshore_wire::doctor::{Finding, Severity};
@@ -146,9 +146,20 @@ pub async fn examine_witness(deployment: &Deployment, spec: &BucketSpec) -> Vec<
     report.findings
 }
 
+/// Says which way the blocks of clients without credentials take to a region's bucket. [`examine`] reports why a bucket cannot be opened.
+pub async fn examine_signatures(deployment: &Deployment, region: &RegionSpec, volume: &str) -> Vec<Finding> {
+    let mut report = Report::about(format!("bucket {}", region.name));
+    if let Ok(bucket) = &storage::open_bucket(&deployment.dir, &deployment.topology, region).await {
+        let checker = BucketCheck { bucket, volume, report: Report::about(String::new()) };
+        let flaw = checker.bounded(RACE_MAX, flaw_of_signatures(bucket, volume)).await;
+        report.add("signatures", Severity::Ok, describe_signatures(&**bucket, flaw), "");
+    }
+    report.findings
+}
+
 /// Why the nodes must carry out the requests of clients without credentials themselves; `None` if they can sign them.
 pub async fn flaw_of_signatures(bucket: &Arc<dyn Bucket>, volume: &str) -> Result<Option<&'static str>, BucketError> {
-    match [(); 2].map(|()| bucket.clone().locate(&leftovers::new_probe(volume))) {
+    match [(); 2].map(|()| bucket.clone().locate(&leftovers::new_probe(volume)).filter(Located::signs)) {
         [Some(one), Some(other)] => one.check_signatures(&other).await,
         _ => Ok(Some("nodes sign no requests to its kind of service")),
     }
@@ -318,8 +329,6 @@ impl<'a> BucketCheck<'a> {
             // Google throttles the changes of one name.
             let fresh = format!("{}_race", probe.name);
             self.race("conditional writes", "write objects", check_conditions(self.bucket, &fresh)).await;
-            let flaw = self.bounded(RACE_MAX, flaw_of_signatures(self.bucket, self.volume)).await;
-            self.report.add("signatures", Severity::Ok, describe_signatures(&**self.bucket, flaw), "");
         }
     }
 

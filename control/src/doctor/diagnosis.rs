@@ -175,7 +175,15 @@ async fn buckets(deployment: &Deployment, record: Option<&Record>, volumes: &[&V
     let mut checks = vec![];
     for region in deployment.topology.regions().iter().filter(|region| volumes.iter().any(|volume| volume.uses(&region.name))) {
         if region.bucket.embedded.is_none() || deployment.dir.secret(&region.name).exists() {
-            checks.push(bucket::examine(deployment, record, region, record.is_some_and(|record| record.is_marked(region))));
+            checks.push(async move {
+                let mut findings =
+                    bucket::examine(deployment, record, region, record.is_some_and(|record| record.is_marked(region))).await;
+                let is_usable = findings.iter().all(|finding| !matches!(finding.severity, Severity::Failed | Severity::Danger));
+                if let Some(volume) = volumes.iter().find(|volume| is_usable && volume.uses(&region.name)) {
+                    findings.extend(bucket::examine_signatures(deployment, region, &volume.name).await);
+                }
+                findings
+            });
         }
     }
     let mut findings = join_all(checks).await.concat();

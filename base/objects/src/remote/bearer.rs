@@ -8,12 +8,9 @@ use super::{Http, SumNames, Target, attempt, size_of_whole, xml_text};
 use crate::bucket::check_data;
 use crate::keeper::Presigned;
 use crate::{BucketError, BucketUrl, Connections, ObjectMeta};
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use hyper::header::{CONTENT_RANGE, ETAG, RANGE};
 use hyper::{Method, Request, Response, StatusCode};
-use md5::{Digest, Md5};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::time::Duration;
@@ -52,7 +49,7 @@ impl Bearer {
         body: &Bytes,
     ) -> Result<Response<Bytes>, BucketError> {
         let (target, method) = (self.target(name), &method);
-        let md5 = &signed.wants_md5.then(|| BASE64_STANDARD.encode(Md5::digest(body)));
+        let md5 = &signed.wants_md5.then(|| crate::s3::content_md5(body));
         attempt::retried(|| async move {
             let mut request = Request::builder().method(method).uri(&signed.url);
             for (name, value) in

@@ -10,7 +10,7 @@ use farshore_types::Timestamp;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
 
 /// An SDK's client for one bucket, with one set of keys. Each call is one attempt, and runs in its caller's task.
@@ -46,14 +46,10 @@ pub trait Service: Send + Sync + 'static {
 
     async fn delete(&self, target: Target<'_>) -> Result<(), Failure>;
 
-    /// Signs a GET, or a PUT that creates an object with these checksums, as of the time `at`. `None` if this kind of service signs none.
-    async fn presign(
-        &self,
-        _target: Target<'_>,
-        _upload: Option<&PartSums>,
-        _at: SystemTime,
-    ) -> Result<Option<Presigned>, Failure> {
-        Ok(None)
+    /// Signs a GET, or a PUT that creates an object with these checksums, as if that was done `age` ago by the service's clock. Fails while
+    /// the service has not answered any request.
+    async fn presign(&self, target: Target<'_>, _upload: Option<&PartSums>, _age: Duration) -> Result<Presigned, Failure> {
+        Err(Failure::Final(target.other("this kind of bucket signs no requests")))
     }
 
     /// Lists one page of the keys that begin with the target's key, in the service's order. For the names of blocks that is byte order.

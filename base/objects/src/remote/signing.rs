@@ -7,26 +7,32 @@ use crate::parts::PartSums;
 use crate::{Bucket, BucketError, Connections, patiently};
 use bytes::Bytes;
 use farshore_macros::boxed;
+use farshore_types::BucketKind;
 use hyper::Method;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 static PROBE: Bytes = Bytes::from_static(b"Farshore tests what the bearer of a signature can do at this service.");
-/// The service must refuse a signature that has expired so long ago by this machine's clock.
-const CLOCK_ERROR_MAX: Duration = Duration::from_secs(30);
+/// The service must refuse a signature that has expired so long ago.
+const EXPIRED_FOR: Duration = Duration::from_secs(30);
 
 impl Located {
-    /// Signs a GET of this object, or a PUT that creates it with these checksums. `None` if this kind of service signs none. Nobody may get
-    /// the signature of a PUT before the service has passed [`Located::check_signatures`].
+    /// Whether requests to this kind of service can be signed.
+    pub fn signs(&self) -> bool {
+        self.url().kind() == BucketKind::S3
+    }
+
+    /// Signs a GET of this object, or a PUT that creates it with these checksums. The service's own clock counts, so this fails until the
+    /// service has answered some request. Nobody may get the signature of a PUT before the service has passed [`Located::check_signatures`].
     #[boxed]
-    pub async fn presign(&self, upload: Option<&PartSums>) -> Result<Option<Presigned>, BucketError> {
-        self.presign_at(upload, SystemTime::now()).await
+    pub async fn presign(&self, upload: Option<&PartSums>) -> Result<Presigned, BucketError> {
+        self.presign_aged(upload, Duration::ZERO).await
     }
 
     /// The bucket is not asked, so a signature must not count as a sign that it accepts the keys.
-    async fn presign_at(&self, upload: Option<&PartSums>, at: SystemTime) -> Result<Option<Presigned>, BucketError> {
+    async fn presign_aged(&self, upload: Option<&PartSums>, age: Duration) -> Result<Presigned, BucketError> {
         let remote = &self.bucket.remote;
         let target = remote.target(&self.name);
-        let signing = async { remote.access.first().await.presign(target, upload, at).await };
+        let signing = async { remote.access.first().await.presign(target, upload, age).await };
         tokio::time::timeout(remote.silence, signing)
             .await
             .unwrap_or_else(|_| Err(target.silent(remote.silence)))
@@ -37,9 +43,6 @@ impl Located {
     /// must never have been used. Their objects are removed afterwards.
     #[boxed]
     pub async fn check_signatures(&self, other: &Located) -> Result<Option<&'static str>, BucketError> {
-        if self.presign(None).await?.is_none() {
-            return Ok(Some("nodes sign no requests to its kind of service"));
-        }
         let flaw = self.find_flaw(other).await;
         for place in [self, other] {
             // A bucket with Object Lock may keep them, and `farshore doctor` removes stale probes.
@@ -49,17 +52,13 @@ impl Located {
     }
 
     async fn find_flaw(&self, other: &Located) -> Result<Option<&'static str>, BucketError> {
-        let (target, sums) = (self.bucket.remote.target(&self.name), PartSums::of(&PROBE));
-        let bearer = Bearer::new(self.url(), Connections::default())?;
-        let sign = async |place: &Located, upload, at| {
-            place.presign_at(upload, at).await?.ok_or_else(|| target.other("the service has stopped to sign requests"))
-        };
+        let (bearer, sums, none) = (Bearer::new(self.url(), Connections::default())?, PartSums::of(&PROBE), Bytes::new());
         // This also shows by which checksum the service verifies uploads.
         other.bucket.remote.put_replace(&other.name, PROBE.clone()).await?;
-        let (now, none) = (SystemTime::now(), Bytes::new());
-        let (put, get, get_other) =
-            (sign(self, Some(&sums), now).await?, sign(self, None, now).await?, sign(other, None, now).await?);
-        let expired = sign(other, None, now - SIGNATURE_LIFETIME - CLOCK_ERROR_MAX).await?;
+        // The places may lie in two shards, each of which must have told its time.
+        self.bucket.head(&self.name).await?;
+        let (put, get, get_other) = (self.presign(Some(&sums)).await?, self.presign(None).await?, other.presign(None).await?);
+        let expired = other.presign_aged(None, SIGNATURE_LIFETIME + EXPIRED_FOR).await?;
         let source = format!("/{}/{}", other.url().bucket(), other.bucket.remote.target(&other.name).key());
         let renamed = Presigned { url: format!("{}?{}", halves(&get_other).0, halves(&get).1), ..get.clone() };
         let longer = Bytes::from([&PROBE[..], b"!"].concat());
@@ -68,13 +67,7 @@ impl Located {
         let lengthened = with_header(&put, "content-length", Some(longer.len().to_string()));
         let steps = [
             (Method::GET, &get_other, &none, true, "the service refuses a signed read"),
-            (
-                Method::GET,
-                &expired,
-                &none,
-                false,
-                "the service accepts an expired signature, or the clock of this machine is ahead",
-            ),
+            (Method::GET, &expired, &none, false, "the service accepts an expired signature"),
             (Method::GET, &renamed, &none, false, "the service accepts a signature for another object"),
             (Method::DELETE, &get_other, &none, false, "the service accepts a signature for another method"),
             (Method::PUT, &copying, &PROBE, false, "the service lets the bearer of a signed upload copy another object"),

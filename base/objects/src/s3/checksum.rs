@@ -31,8 +31,12 @@ impl Checksums {
 
     /// The value of `Content-MD5`.
     pub fn md5(self, data: &[u8]) -> Option<String> {
-        (self != Checksums::Crc32c).then(|| BASE64_STANDARD.encode(Md5::digest(data)))
+        (self != Checksums::Crc32c).then(|| content_md5(data))
     }
+}
+
+pub(crate) fn content_md5(data: &[u8]) -> String {
+    BASE64_STANDARD.encode(Md5::digest(data))
 }
 
 /// The inverse of [`Checksums::crc32c`].

@@ -1,5 +1,6 @@
 //! Builds the SDK's client with its address and credentials, over connections of our own.
 
+use super::clock::BucketClock;
 use super::headers::Headers;
 use super::transport;
 use crate::{BucketUrl, Connections, Credentials};
@@ -17,7 +18,7 @@ pub(super) async fn build(
     url: &BucketUrl,
     credentials: &Credentials,
     connections: Connections,
-    region: Option<Region>,
+    (region, clock): (Option<Region>, &BucketClock),
 ) -> io::Result<Client> {
     let region_known = url.options().region.is_some() || !credentials.is_chain() || url.endpoint().is_some();
     let found = match region {
@@ -42,6 +43,7 @@ pub(super) async fn build(
         .behavior_version(BehaviorVersion::latest())
         .http_client(transport::http_client(url, connections)?)
         .interceptor(Headers(url.options().clone()))
+        .interceptor(clock.clone())
         .force_path_style(!url.options().virtual_host.unwrap_or(url.endpoint().is_none()))
         // `remote` retries, and times out silent requests. The SDK's timeouts would also abort slow ones.
         .retry_config(RetryConfig::disabled().with_reconnect_mode(ReconnectMode::ReuseAllConnections))
@@ -82,7 +84,7 @@ mod tests {
     /// The address of a request, which is not sent.
     async fn address(url: &str) -> String {
         let (url, keys) = (BucketUrl::parse(url).unwrap(), Credentials::new("a", "b"));
-        let client = rekey(&build(&url, &keys, Connections::default(), None).await.unwrap(), &keys);
+        let client = rekey(&build(&url, &keys, Connections::default(), (None, &BucketClock::default())).await.unwrap(), &keys);
         let (sender, receiver) = std::sync::mpsc::channel();
         let request = client.head_object().bucket(url.bucket()).key("x").customize().map_request(move |request| {
             sender.send(request.uri().to_owned()).unwrap();

@@ -9,6 +9,7 @@
 
 mod checksum;
 mod client;
+mod clock;
 mod copy;
 mod failure;
 mod headers;
@@ -17,6 +18,8 @@ mod multipart;
 mod presign;
 mod region;
 mod transport;
+
+pub(crate) use checksum::content_md5;
 
 use crate::keeper::Presigned;
 use crate::parts::PartSums;
@@ -39,12 +42,13 @@ use aws_sdk_s3::primitives::{ByteStream, DateTime, SdkBody};
 use aws_sdk_s3::types::{EncodingType, ObjectStorageClass, StorageClass};
 use bytes::Bytes;
 use checksum::Checksums;
+use clock::BucketClock;
 use farshore_types::Timestamp;
 use region::Regional;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
-use std::time::SystemTime;
+use std::time::Duration;
 
 /// The end of the name of each of Amazon's directory buckets.
 const DIRECTORY_BUCKET: &str = "--x-s3";
@@ -67,13 +71,16 @@ struct S3 {
     connections: Connections,
     /// What the service verifies; unset until an upload has shown it.
     checksums: OnceLock<Checksums>,
+    clock: BucketClock,
 }
 
 impl S3 {
     async fn connect(url: &BucketUrl, credentials: &Credentials, connections: Connections) -> Result<Arc<dyn Service>, String> {
         credentials.require_pair()?;
-        let client = client::build(url, credentials, connections, None).await.map_err(|error| format!("TLS: {error}"))?;
-        Ok(Arc::new(S3 { client: Regional::new(client, url), url: url.clone(), connections, checksums: OnceLock::new() }))
+        let clock = BucketClock::default();
+        let client =
+            client::build(url, credentials, connections, (None, &clock)).await.map_err(|error| format!("TLS: {error}"))?;
+        Ok(Arc::new(S3 { client: Regional::new(client, url), url: url.clone(), connections, checksums: OnceLock::new(), clock }))
     }
 
     async fn client(&self, target: Target<'_>) -> Result<&Client, Failure> {
@@ -111,10 +118,10 @@ impl Service for S3 {
             }
             // The SDK caches the chain's keys, so a new search needs a new client. The new client reuses the region, which a search during
             // an outage might not find.
-            client::build(&self.url, credentials, self.connections, present.config().region().cloned()).await
+            client::build(&self.url, credentials, self.connections, (present.config().region().cloned(), &self.clock)).await
         };
         let client = self.client.replaced(rekeyed).await.map_err(|error| format!("TLS: {error}"))?;
-        Ok(Arc::new(S3 { client, url: self.url.clone(), checksums: self.checksums.clone(), ..*self }))
+        Ok(Arc::new(S3 { client, url: self.url.clone(), checksums: self.checksums.clone(), clock: self.clock.clone(), ..*self }))
     }
 
     async fn fetch(&self, target: Target<'_>, range: Option<Range<u64>>) -> Result<(Bytes, ObjectMeta), Failure> {
@@ -185,8 +192,9 @@ impl Service for S3 {
         request.send().await.map(drop).map_err(|error| target.failure(&error))
     }
 
-    async fn presign(&self, target: Target<'_>, upload: Option<&PartSums>, at: SystemTime) -> Result<Option<Presigned>, Failure> {
-        self.presign_request(target, upload, at).await.map(Some)
+    async fn presign(&self, target: Target<'_>, upload: Option<&PartSums>, age: Duration) -> Result<Presigned, Failure> {
+        let now = self.clock.now().ok_or_else(|| Failure::Final(target.unreachable("it has not answered yet".to_owned())))?;
+        self.presign_request(target, upload, now - age).await
     }
 
     /// A page may be empty and still not the last one, for example where it holds only markers of deleted objects.

@@ -4,7 +4,7 @@ use aws_sdk_s3::primitives::{DateTime, DateTimeFormat};
 use bytes::Bytes;
 use farshore_bucket::{BucketConfig, Server};
 use farshore_objects::conformance::faults::read_head;
-use farshore_objects::{Bucket, BucketError, BucketUrl, Credentials, open};
+use farshore_objects::{Bucket, BucketError, BucketUrl, Credentials, open, read_only_keys};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -20,6 +20,14 @@ async fn bucket(address: SocketAddr, credentials: Credentials) -> Arc<dyn Bucket
     open(&BucketUrl::parse(&format!("s3+http://{address}/shore")).unwrap(), Some(credentials)).await.unwrap()
 }
 
+async fn embedded(directory: &TempDir, credentials: Credentials) -> SocketAddr {
+    let (directory, listen) = (directory.path().join("bucket"), "127.0.0.1:0".parse().unwrap());
+    let server = Server::bind(BucketConfig { directory, listen, bucket_name: "shore".to_owned(), credentials }).await.unwrap();
+    let address = server.address();
+    tokio::spawn(server.run(std::future::pending()));
+    address
+}
+
 fn write_keys(file: &Path, access: &str) {
     std::fs::write(file, format!("access_key={access}\nsecret_key=canary-of-{access}\n")).unwrap();
 }
@@ -30,15 +38,8 @@ async fn keys_are_exchanged_in_their_files_while_the_bucket_is_used() {
     let (theirs, ours) = (directory.path().join("server.keys"), directory.path().join("client.keys"));
     write_keys(&theirs, "first");
     write_keys(&ours, "first");
-    let config = BucketConfig {
-        directory: directory.path().join("bucket"),
-        listen: "127.0.0.1:0".parse().unwrap(),
-        bucket_name: "shore".to_owned(),
-        credentials: Credentials::from_file(&theirs).unwrap(),
-    };
-    let server = Server::bind(config).await.unwrap();
-    let bucket = bucket(server.address(), Credentials::from_file(&ours).unwrap()).await;
-    tokio::spawn(server.run(std::future::pending()));
+    let address = embedded(&directory, Credentials::from_file(&theirs).unwrap()).await;
+    let bucket = bucket(address, Credentials::from_file(&ours).unwrap()).await;
     let put = |content: &'static str| bucket.put_replace("x", Bytes::from_static(content.as_bytes()));
     put("one").await.unwrap();
 
@@ -78,12 +79,16 @@ async fn ahead() -> SocketAddr {
     address
 }
 
+/// Reads the date of a signature.
+fn parse_date(text: &str) -> DateTime {
+    let (day, time) = text.trim().split_once('T').unwrap();
+    let text = format!("{}-{}-{}T{}:{}:{}Z", &day[..4], &day[4..6], &day[6..], &time[..2], &time[2..4], &time[4..6]);
+    DateTime::from_str(&text, DateTimeFormat::DateTime).unwrap()
+}
+
 async fn answer(mut stream: TcpStream) {
     let head = String::from_utf8(read_head(&mut stream).await.unwrap()).unwrap().to_lowercase();
-    let signed = head.lines().find_map(|line| line.strip_prefix("x-amz-date: ")).unwrap().to_uppercase();
-    let (day, time) = signed.trim().split_once('T').unwrap();
-    let text = format!("{}-{}-{}T{}:{}:{}Z", &day[..4], &day[4..6], &day[6..], &time[..2], &time[2..4], &time[4..6]);
-    let signed = DateTime::from_str(&text, DateTimeFormat::DateTime).unwrap();
+    let signed = parse_date(&head.lines().find_map(|line| line.strip_prefix("x-amz-date: ")).unwrap().to_uppercase());
     let now = an_hour_ahead();
     let (status, body) = match signed.secs().abs_diff(now.secs()) {
         0..900 => ("204 No Content", String::new()),
@@ -103,4 +108,27 @@ async fn a_machine_whose_clock_is_wrong_signs_with_the_buckets_time() {
     bucket(address, keys.clone()).await.delete("x").await.unwrap();
     // The refusal of this request has no body that would say why.
     bucket(address, keys).await.head("x").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn law_31_a_signature_is_dated_by_the_buckets_clock_and_none_is_made_before_that_is_known() {
+    let bucket = bucket(ahead().await, Credentials::new("access", "secret")).await;
+    let place = bucket.clone().locate("x").unwrap();
+    assert!(place.presign(None).await.unwrap_err().is_transient());
+    bucket.head("x").await.unwrap();
+    let signed = place.presign(None).await.unwrap();
+    let date = parse_date(&signed.url.split_once("X-Amz-Date=").unwrap().1[..16]);
+    assert!((0..BOUND.as_secs() as i64).contains(&(an_hour_ahead().secs() - date.secs())), "{date}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn law_31_the_read_only_keys_of_an_embedded_bucket_change_nothing() {
+    let (directory, keys) = (TempDir::new().unwrap(), Credentials::new("access", "secret"));
+    let address = embedded(&directory, keys.clone()).await;
+    bucket(address, keys.clone()).await.put_replace("x", "one".into()).await.unwrap();
+    let reader = bucket(address, read_only_keys(&keys)).await;
+    for refused in [reader.delete("x").await, reader.put_replace("x", "two".into()).await] {
+        assert!(matches!(refused, Err(BucketError::Denied { .. })), "{refused:?}");
+    }
+    assert_eq!(reader.get("x").await.unwrap().0, "one");
 }

@@ -75,7 +75,7 @@ impl Keeper {
                 ),
                 _ => return Err(refusal(&call, "no signature allows this")),
             };
-            match kept.sign(&volume.name, &call.object, upload.as_ref()).await {
+            match kept.sign(&volume.name, &call.object, upload.as_ref()).await.map_err(Reply::Failed)? {
                 Some(signed) => return Ok((Reply::Signed(signed), Bytes::new())),
                 None if upload.is_some() => return Ok((Reply::Unsigned, Bytes::new())),
                 None => {}
