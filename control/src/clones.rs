@@ -63,7 +63,11 @@ pub(crate) fn explained(volume: &Volume, from: &str, to: &str, error: &FsError) 
     }
     let known = [
         (ErrorKind::Exists, "the destination exists", "name a path that does not exist yet"),
-        (ErrorKind::TooManyLinks, "a file's data is shared 4,096 times already", "remove some of its clones, or copy it"),
+        (
+            ErrorKind::TooManyLinks,
+            "a file's data is shared 4,096 times already",
+            "run `farshore upgrade`, which lifts that limit",
+        ),
         (
             ErrorKind::Changed,
             "a large file was shortened or removed meanwhile, or the destination's quotas or tokens have changed",

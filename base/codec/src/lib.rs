@@ -15,6 +15,7 @@ mod foreign;
 mod frames;
 mod key;
 mod key_file;
+mod pieces;
 
 pub use backup::{backup_label, seal_backup};
 pub use block::{Codec, CodecError, Encoding};

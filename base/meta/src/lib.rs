@@ -36,6 +36,7 @@ mod paths;
 mod plant;
 mod query;
 mod quotas;
+mod reach;
 mod recount;
 mod region_rows;
 mod removed_links;
@@ -69,9 +70,9 @@ pub use apply::MAX_QUOTAS;
 pub use apply::has_imports;
 pub use apply::{
     IssuedSlices, MAX_ALLOC_INOS, MAX_ALLOC_SLICES, MAX_COMMIT_SLICES, MAX_CUTS, MAX_FORMER, MAX_ISSUED_RANGES, MAX_LINKS,
-    MAX_LISTED_CONFLICTS, MAX_LOCKED_FILES, MAX_MERGED, MAX_RANGES, MAX_REFERENCES, MAX_RELEASED_LEASES, MAX_REPLACED,
-    MAX_SESSION_TEXT, MAX_SESSIONS, MAX_STAGED_REPORTS, MAX_SWEPT, MAX_TOKENS, MAX_TOPOLOGY_BYTES, MAX_UNACKNOWLEDGED,
-    SharedLedgers, Stamped, WORK_BUDGET, apply_shared, apply_shared_with, dismissal, dismissed, is_issued_to, last_sequences,
+    MAX_LISTED_CONFLICTS, MAX_LOCKED_FILES, MAX_MERGED, MAX_RANGES, MAX_RELEASED_LEASES, MAX_REPLACED, MAX_SESSION_TEXT,
+    MAX_SESSIONS, MAX_STAGED_REPORTS, MAX_SWEPT, MAX_TOKENS, MAX_TOPOLOGY_BYTES, MAX_UNACKNOWLEDGED, SharedLedgers, Stamped,
+    WORK_BUDGET, apply_shared, apply_shared_with, dismissal, dismissed, is_issued_to, last_sequences,
 };
 pub use change::{Applied, Changes, Event, Passage, QuotaRefusal, Scope, SliceAdded, SliceDropped, Touched};
 pub use clones::{HeldBranch, branch_fate, held_branches, is_clone_holder, is_in_clone};
@@ -93,7 +94,7 @@ pub use moves::places::{
 };
 pub use moves::samples::{Way, inode_count, sample_inodes, way_to};
 pub use moves::{Prepared, Visit, is_balancing, last_transfer, moves, open_transfer, prepared, visits};
-pub use packs::{is_pack_within, pack_page, packs_to_repack, sparse_pack};
+pub use packs::{pack_page, packs_to_repack, sparse_pack};
 pub use parts::{PartRole, abandoned_holds, has_junction, is_pinned, parts, spans_zones};
 pub use paths::{LastPaths, MAX_PATH_BYTES, PathPage, all_paths, path_of, resolve, resolve_below, resolve_in_zone};
 #[cfg(feature = "planted-faults")]
@@ -104,6 +105,7 @@ pub use query::{
 };
 pub use quotas::shares::{Statements, counts_usage, news_from_elsewhere, statements, tally};
 pub use quotas::{Miscount, QuotaRecord, Quotas, miscounts, quota_directories, quotas, quotas_count_orphans, tightest_quota};
+pub use reach::{WHOLE_SLICE, reached_bytes};
 pub use recount::loans::{BorrowedPage, borrowed_slices};
 pub use recount::{MAX_FAULTS, recount, recount_within};
 #[cfg(feature = "test-support")]

@@ -3,7 +3,6 @@
 //! A pack is a detached slice with one more row, which counts the references to each of its parts. These counts decide only when the pack
 //! is repacked, and how often a part can be shared. The slice index alone decides when the pack is dropped.
 
-use crate::access::within;
 use crate::key::{self, Key};
 use crate::kv::{KvRead, Space, StorageError};
 use crate::row::{Extent, decode, key_id};
@@ -95,17 +94,22 @@ pub(crate) struct Referrer {
     pub part: ChunkRange,
 }
 
+impl Referrer {
+    /// The extent that the key of a reference names. A reference without its extent is for `fsck` to find, and must not stop a node.
+    pub fn read(shared: &impl SharedRead, reference: &[u8]) -> Result<Option<Referrer>, StorageError> {
+        let (slice, ino, at) = key::reference_of(reference)?;
+        let Some(extent) = shared.row::<Extent>(&key::extent(ino, at.chunk, at.order))? else { return Ok(None) };
+        Ok(extent.referred().filter(|(id, _)| *id == slice).map(|(_, part)| Referrer { ino, at, extent, part }))
+    }
+}
+
 /// The first extents whose keys of references begin with `prefix`.
 pub(crate) fn referrers(shared: &impl SharedRead, prefix: &Key, limit: usize) -> Result<Vec<Referrer>, StorageError> {
-    let mut found = Vec::new();
-    for row in shared.rows(prefix, &prefix.end())?.take(limit) {
-        let (slice, ino, at) = key::reference_of(row?.0)?;
-        // A reference without its extent is for `fsck` to find, and must not stop a node.
-        let Some(extent) = shared.row::<Extent>(&key::extent(ino, at.chunk, at.order))? else { continue };
-        let Some((_, part)) = extent.referred().filter(|(id, _)| *id == slice) else { continue };
-        found.push(Referrer { ino, at, extent, part });
-    }
-    Ok(found)
+    shared
+        .rows(prefix, &prefix.end())?
+        .take(limit)
+        .filter_map(|row| row.and_then(|(key, _)| Referrer::read(shared, key)).transpose())
+        .collect()
 }
 
 pub(crate) fn contains(whole: ChunkRange, part: ChunkRange) -> bool {
@@ -172,16 +176,4 @@ pub fn pack_page(kv: &dyn KvRead, after: Option<SliceId>) -> Result<PackPage, St
         }
     }
     Ok(page)
-}
-
-/// Whether files below `root` have every byte of a pack, as far as its first references show. `None` if the slice is no pack.
-pub fn is_pack_within(kv: &dyn KvRead, id: SliceId, root: Ino) -> Result<Option<bool>, StorageError> {
-    let Some(row) = kv.row::<PackRow>(&key::pack(id))? else { return Ok(None) };
-    let mut reached = PackRow { parts: Vec::new(), ..row };
-    for Referrer { ino, part, .. } in referrers(&kv, &key::references(id), MAX_PARTS)? {
-        if reached.find(part).is_err() && within(&kv, ino, root)? {
-            reached.count(part, 1);
-        }
-    }
-    Ok(Some(reached.dead_bytes() == 0))
 }

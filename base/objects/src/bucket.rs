@@ -147,8 +147,7 @@ pub async fn replace(bucket: &dyn Bucket, name: &str, data: Bytes) -> Result<(),
 }
 
 /// Fails if `crc32c` is not the checksum of `data`.
-#[cfg(any(feature = "s3", feature = "test-support"))]
-pub(crate) fn check_data(bucket: &str, name: &str, data: &[u8], crc32c: u32) -> Result<(), BucketError> {
+pub fn check_data(bucket: &str, name: &str, data: &[u8], crc32c: u32) -> Result<(), BucketError> {
     check_sum(bucket, name, crc32c::crc32c(data), crc32c)
 }
 

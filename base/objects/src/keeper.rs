@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// How long a signature is valid. With a leader's delay and the error of its clock, none outlasts its token by five minutes.
 pub const SIGNATURE_LIFETIME: Duration = Duration::from_secs(240);
+/// A node beside the bucket transfers an object of at most so many bytes itself, if it has the time. That saves the client a round trip.
+pub const SMALL_BYTES: usize = 32 << 10;
 
 /// The way to the nodes.
 #[async_trait]
@@ -27,7 +29,7 @@ pub struct Call {
     /// The object's name, or the prefix of a listing.
     pub object: String,
     pub operation: Operation,
-    /// Whether the client would rather have a signature. Such a call has no content.
+    /// Whether a signature would do. Such a call has no content, unless that has at most [`SMALL_BYTES`].
     pub wants_signature: bool,
     /// The [`Keeper`] sets it.
     pub ground: Option<Ground>,
@@ -74,7 +76,7 @@ pub enum Reply {
     Object(ObjectMeta),
     Stored(PutOutcome),
     Listed(ListPage),
-    /// These bytes of the decoded block follow each other in the reply's content.
+    /// These bytes of the decoded block follow each other in the reply's content. On an encrypted volume, their frames and the trailer do.
     Pieces(Vec<Range<u32>>),
     Done,
     /// The bucket's own error.

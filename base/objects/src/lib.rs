@@ -49,7 +49,7 @@ pub mod store;
 mod transfer;
 
 pub use address::as_url;
-pub use bucket::{Bucket, ListPage, ObjectMeta, PutOutcome, Tag, Tier, replace};
+pub use bucket::{Bucket, ListPage, ObjectMeta, PutOutcome, Tag, Tier, check_data, replace};
 pub use credentials::{Credentials, CredentialsError, KeyKind, key_file, key_names};
 pub use error::BucketError;
 pub use farshore_types::{BucketUrl, BucketUrlError};

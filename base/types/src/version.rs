@@ -35,6 +35,7 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
              A read-only token can take shared locks, and a lock on a mount of a mirror waits for those of writers. \
              A mirror keeps its recovery point while it catches up from snapshots. \
              A scrub goes on where it was after a restart or an election, and archived blocks are told from missing ones. \
+             A file can be copied and cloned any number of times. \
              A mirror's recovery point keeps moving while a file is overwritten faster than it is copied.",
         ),
         _ => None,

@@ -285,9 +285,9 @@ impl Site {
         result
     }
 
-    /// Deletes a block. An absent one counts as deleted.
-    pub async fn delete(&self, key: &BlockKey) -> Result<(), BucketError> {
-        self.bucket.delete(&object_name(&self.volume, key)).await
+    /// Deletes a block that this client has uploaded. Its token need not allow that, so a refusal says nothing about the bucket's health.
+    pub async fn withdraw(&self, key: &BlockKey) -> Result<(), BucketError> {
+        self.uncounted.delete(&object_name(&self.volume, key)).await
     }
 }
 

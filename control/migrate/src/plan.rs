@@ -7,7 +7,7 @@ use crate::renumber::Renumbering;
 use crate::sort::{Sorter, sorter_in};
 use crate::spool::{Reader, Writer};
 use farshore_control::{Context, Error};
-use farshore_meta::{MAX_QUOTAS, MAX_REFERENCES};
+use farshore_meta::MAX_QUOTAS;
 use farshore_types::pack::looks_packed;
 use farshore_types::quota::{Limits, QuotaTarget};
 use farshore_types::{COUNTER_BITS, ExtentView, Ino, RESERVED_SLOT, SliceId, Uuid, counted};
@@ -202,11 +202,6 @@ pub(crate) fn write_slices(slices: Sorter<SliceRow>, path: &Path) -> Result<u64>
         let first = written.unwrap_or(row);
         if let Some(other) = rows.iter().find(|other| other.size != first.size) {
             return Err(malformed(format!("inodes {} and {} give one slice two lengths", first.ino, other.ino)));
-        }
-        // The first extent stores the slice if it shows all of it.
-        if rows.len() > MAX_REFERENCES as usize + 1 {
-            let what = format!("a slice of inode {} is shared more than {MAX_REFERENCES} times", first.ino);
-            return Err(Error::refused(what, "replace some of that file's clones by copies, and dump again"));
         }
         if written.is_none() {
             bytes += u64::from(row.size);

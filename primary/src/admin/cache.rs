@@ -1,10 +1,11 @@
 //! Answers the clients of cache groups.
 
 use super::{Admin, Failure};
-use crate::replicate::owners::Search;
 use crate::serve::access::{self, Principal};
+use crate::zones::claims::Claim;
 use crate::zones::errand::Errand;
-use farshore_types::{BlockKey, Ino, LogTime, Role, SliceId};
+use farshore_meta::WHOLE_SLICE;
+use farshore_types::{Ino, LogTime, Role, SliceId};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::cache_group::{CacheAnswer, CacheCall, Verdict};
 
@@ -58,11 +59,11 @@ impl Admin<'_> {
                     Errand::new(self.shared_log.clone())?.is_within(ino, grant.root).await?
                 }
                 Some(ino) => self.state.read(|kv| farshore_meta::is_within(kv, ino, grant.root))?,
-                None => {
-                    let any_block = BlockKey { slice, index: 0, size: 1 };
-                    let search = Search { root: grant.root, is_for_reader: true, ..Search::new([any_block], 1) };
-                    !self.shared_log.find_owners(&search).await?.is_empty()
-                }
+                // A member serves any bytes of a block.
+                None => Errand::new(self.shared_log.clone())?
+                    .claim(slice, Claim::Shown { root: grant.root })
+                    .await?
+                    .contains(&WHOLE_SLICE),
             };
             if is_within {
                 return Ok(Verdict::ThisSlice);

@@ -16,7 +16,7 @@ pub(crate) type Owners = BTreeMap<Use, Owner>;
 pub(crate) struct Owner {
     pub zone: ZoneId,
     pub is_removed: bool,
-    /// As [`lacking::shown`], if the search asks for that.
+    /// As [`lacking::shown`], if the search asks for that. For a reader, the positions are 0.
     pub shown: Vec<(u32, Range<u32>)>,
 }
 
@@ -25,6 +25,11 @@ impl Owner {
     pub fn path_from(&self, zone: ZoneId, ino: Ino) -> Option<Vec<u8>> {
         (zone != self.zone).then(|| [b"/", &top_name(self.zone, ino)[..]].concat())
     }
+}
+
+/// Whether a reader has found all bytes of the slice.
+pub(crate) fn has_whole(owners: &Owners) -> bool {
+    owners.values().flat_map(|owner| &owner.shown).any(|(_, bytes)| *bytes == farshore_meta::WHOLE_SLICE)
 }
 
 /// Asks for the first `limit` uses after another one.
@@ -36,7 +41,7 @@ pub(crate) struct Search {
     /// Those of the page that lie outside this directory are left out.
     pub root: Ino,
     pub with_bytes: bool,
-    /// Asks only for one use that lets a token for `root` read the whole slice. Such a search may begin in any zone.
+    /// Asks only for uses that give a token for `root` further bytes of the slice, as [`farshore_meta::reached_bytes`] finds them.
     pub is_for_reader: bool,
 }
 
@@ -52,25 +57,24 @@ impl Search {
         }
     }
 
-    /// What this zone has, and the zones that have borrowed any of the slices from it. For a reader, their issuers count among those.
+    /// What this zone has, and the zones that have borrowed any of the slices from it.
     pub fn run(&self, kv: &dyn KvRead) -> Result<(Owners, BTreeSet<ZoneId>), StorageError> {
-        let header = farshore_meta::header(kv)?;
-        let (zone, mut owners, mut borrowers) = (header.zone(), Owners::new(), BTreeSet::new());
+        let (zone, mut owners, mut borrowers) = (farshore_meta::header(kv)?.zone(), Owners::new(), BTreeSet::new());
         for &block in self.blocks.iter().filter(|block| self.after.is_none_or(|(begun, _)| begun <= **block)) {
             let after = self.after.filter(|(begun, _)| *begun == block).map(|(_, owner)| owner);
             borrowers.extend(farshore_meta::borrowers(kv, block.slice)?);
             if self.is_for_reader {
-                borrowers.extend(
-                    Some(ZoneId::of_id(block.slice.0)).filter(|issuer| *issuer != zone && issuer.0 < header.zone_count()),
-                );
-                // A member serves any bytes of a block, and those of a pack may belong to files that the token does not reach.
-                if farshore_meta::is_pack_within(kv, block.slice, self.root)? == Some(false) {
-                    continue;
+                for (file, bytes) in farshore_meta::reached_bytes(kv, block.slice, self.root)? {
+                    owners
+                        .entry((block, file))
+                        .or_insert(Owner { zone, is_removed: false, shown: vec![] })
+                        .shown
+                        .push((0, bytes));
                 }
+                continue;
             }
-            let read_max = if self.is_for_reader { usize::MAX } else { self.limit - owners.len() };
-            for (ino, chunk) in farshore_meta::slice_owners_after(kv, block.slice, after, read_max)? {
-                if owners.len() < self.limit && farshore_meta::is_within(kv, ino, self.root)? {
+            for (ino, chunk) in farshore_meta::slice_owners_after(kv, block.slice, after, self.limit - owners.len())? {
+                if farshore_meta::is_within(kv, ino, self.root)? {
                     let is_removed = matches!(farshore_meta::query(kv, &Query::GetAttr { ino })?, Ok(QueryReply::Attr(attr)) if attr.is_orphan());
                     let shown = if self.with_bytes { lacking::shown(kv, (ino, chunk), block)? } else { vec![] };
                     owners.insert((block, (ino, chunk)), Owner { zone, is_removed, shown });

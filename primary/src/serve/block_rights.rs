@@ -6,8 +6,9 @@ use super::access::Principal;
 use crate::ProposeError;
 use crate::machine::state::Stopped;
 use crate::node::Node;
-use crate::zones::claims::{Claim, WHOLE};
+use crate::zones::claims::Claim;
 use crate::zones::errand::Errand;
+use farshore_meta::WHOLE_SLICE;
 use farshore_types::{Access, BlockKey, Grant, RegionId, SessionId, SliceId, VolumeRecord};
 use futures::future::BoxFuture;
 use prost::bytes::Bytes;
@@ -36,21 +37,27 @@ impl BlockRights {
         self.node.state.read(crate::machine::local::known_volume)
     }
 
+    /// Whether this node lies in the region.
+    pub fn is_beside(&self, volume: &VolumeRecord, region: RegionId) -> bool {
+        volume.present().any(|it| it.id == region && it.cluster == Some(self.node.config.cluster))
+    }
+
     /// The bytes of a block that the caller may read, in order and apart from each other. A token for the whole volume reads any block, even
     /// a dropped one. Any other reads the bytes of its files, also in the older slices from which the slice `copy` of such a file was merged.
+    /// Those bytes are widened to multiples of `unit`.
     pub async fn readable(
         &self,
         block: BlockKey,
-        block_size: u32,
+        (block_size, unit): (u32, u32),
         copy: Option<SliceId>,
     ) -> Result<Vec<Range<u32>>, ProposeError> {
         let shown = || Claim::Shown { root: self.grant.root };
-        let mut bytes = if self.grant.is_confined() { self.claim(block.slice, shown()).await? } else { vec![WHOLE] };
-        if let Some(copy) = copy.filter(|_| !bytes.contains(&WHOLE)) {
+        let mut bytes = if self.grant.is_confined() { self.claim(block.slice, shown()).await? } else { vec![WHOLE_SLICE] };
+        if let Some(copy) = copy.filter(|_| !bytes.contains(&WHOLE_SLICE)) {
             let of_copy = self.claim(copy, shown()).await?;
             bytes.extend(self.claim(copy, Claim::CopiedFrom { older: block.slice, bytes: of_copy }).await?);
         }
-        Ok(in_block(bytes, block.index.saturating_mul(block_size), block.size))
+        Ok(in_block(bytes, block.index.saturating_mul(block_size), block.size, unit))
     }
 
     /// A worker creates any block, since its reports are trusted anyway. Other writers create those that their session may still commit.
@@ -82,12 +89,13 @@ impl BlockRights {
     }
 }
 
-/// Those of a slice's bytes that lie in the `size` bytes from `first` on, counted from there, sorted and joined.
-fn in_block(mut bytes: Vec<Range<u32>>, first: u32, size: u32) -> Vec<Range<u32>> {
+/// Those of a slice's bytes that lie in the `size` bytes from `first` on, counted from there, widened to `unit`, sorted and joined.
+fn in_block(mut bytes: Vec<Range<u32>>, first: u32, size: u32, unit: u32) -> Vec<Range<u32>> {
     bytes.sort_by_key(|range| range.start);
     let inside = |at: u32| at.saturating_sub(first).min(size);
     let mut joined: Vec<Range<u32>> = Vec::new();
     for range in bytes.into_iter().map(|range| inside(range.start)..inside(range.end)).filter(|range| !range.is_empty()) {
+        let range = range.start / unit * unit..range.end.div_ceil(unit).saturating_mul(unit).min(size);
         match joined.last_mut().filter(|last| last.end >= range.start) {
             Some(last) => last.end = last.end.max(range.end),
             None => joined.push(range),
@@ -103,7 +111,8 @@ mod tests {
     #[test]
     fn readable_bytes_are_cut_to_their_block_and_joined_only_where_they_touch() {
         let bytes = vec![150..160, 0..10, 90..110, 110..120, 121..130, 152..155, 195..300];
-        assert_eq!(in_block(bytes, 100, 100), [0..20, 21..30, 50..60, 95..100]);
-        assert_eq!(in_block(vec![WHOLE], u32::MAX, 7), []);
+        assert_eq!(in_block(bytes.clone(), 100, 100, 1), [0..20, 21..30, 50..60, 95..100]);
+        assert_eq!(in_block(bytes, 100, 100, 16), [0..32, 48..64, 80..100]);
+        assert_eq!(in_block(vec![WHOLE_SLICE], u32::MAX, 7, 16), []);
     }
 }

@@ -4,7 +4,8 @@
 use super::errand::{Done, Errand};
 use super::link::unexpected;
 use super::messages::{Answer, Request};
-use crate::replicate::owners::Search;
+use crate::replicate::owners::{Search, has_whole};
+use farshore_meta::WHOLE_SLICE;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::zone::ZoneId;
 use farshore_types::{BlockKey, Ino, Provenance, SessionId, SliceId};
@@ -14,13 +15,11 @@ use std::ops::Range;
 
 /// Most older slices that the search for one of them reads.
 const SOURCES_MAX: usize = 16_384;
-/// All bytes of any slice.
-pub(crate) const WHOLE: Range<u32> = 0..u32::MAX;
 
 /// Asks for bytes of a slice.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Claim {
-    /// Those that files below this directory have. Unless the slice is a pack, a file that has any counts as having all.
+    /// Those that files below this directory have, as [`farshore_meta::reached_bytes`] counts them.
     Shown { root: Ino },
     /// All, if this session may still commit the slice, and its token is one for this directory.
     Issued { session: SessionId, root: Ino },
@@ -43,20 +42,19 @@ impl Errand {
             Claim::Shown { root } => self.shown(slice, root).await,
             Claim::Issued { session, root } => {
                 let holds = |kv: &dyn KvRead| is_issued(kv, slice, session, root);
-                Ok(Vec::from_iter((self.read(holds)? || self.read_proven(holds).await?).then_some(WHOLE)))
+                Ok(Vec::from_iter((self.read(holds)? || self.read_proven(holds).await?).then_some(WHOLE_SLICE)))
             }
             Claim::CopiedFrom { older, bytes } => self.read_proven(|kv| copied_from(kv, (slice, bytes), older)).await,
         }
     }
 
     async fn shown(&self, slice: SliceId, root: Ino) -> Done<Vec<Range<u32>>> {
-        let as_one_block = BlockKey { slice, index: 0, size: WHOLE.end };
-        let first_owner = Search { root, is_for_reader: true, ..Search::new([as_one_block], 1) };
-        if !self.log.find_owners(&first_owner).await?.is_empty() {
-            return Ok(vec![WHOLE]);
+        let search = Search { root, is_for_reader: true, ..Search::new([BlockKey { slice, index: 0, size: 1 }], usize::MAX) };
+        let mut owners = self.log.find_owners(&search).await?;
+        if !has_whole(&owners) {
+            self.read_proven(|_| Ok(())).await?;
+            owners = self.log.find_owners(&search).await?;
         }
-        self.read_proven(|_| Ok(())).await?;
-        let owners = self.log.find_owners(&Search { root, with_bytes: true, ..Search::new([as_one_block], usize::MAX) }).await?;
         Ok(owners.into_values().flat_map(|owner| owner.shown).map(|(_, bytes)| bytes).collect())
     }
 }

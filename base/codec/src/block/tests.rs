@@ -133,3 +133,20 @@ fn law_26_stored_blocks_have_golden_bytes() {
         farshore_mutate::each(&unhex(golden), is_same);
     }
 }
+
+#[test]
+fn law_31_pieces_are_cut_without_a_key_and_have_nothing_of_the_other_frames() {
+    let data = noise(3 * FRAME_BYTES as usize + 5);
+    let (block, pieces) = (key_of(&data), [0..FRAME_BYTES, 3 * FRAME_BYTES..3 * FRAME_BYTES + 5]);
+    for (reader, cutter) in [(Codec::Plain, Codec::Plain), (encrypted(1), Codec::Locked)] {
+        let stored = encode(&reader, &data, Compression::Lz4);
+        let object = (stored.len() as u32, crc32c::crc32c(&stored));
+        let cut = cutter.cut(block, object.1, &stored, &pieces).unwrap();
+        assert!(cut.len() < FRAME_BYTES as usize + 200);
+        let wanted = [&data[..FRAME_BYTES as usize], &data[3 * FRAME_BYTES as usize..]].concat();
+        assert_eq!(reader.decode_pieces(block, object, cut.clone(), &pieces).unwrap(), wanted);
+        for other in [FRAME_BYTES..2 * FRAME_BYTES, 0..9 * FRAME_BYTES].into_iter().filter(|_| reader.is_encrypted()) {
+            assert_eq!(reader.decode_pieces(block, object, cut.clone(), &[other]), Err(CodecError::Changed));
+        }
+    }
+}

@@ -175,7 +175,7 @@ impl Apply<'_> {
                 Some(_) if self.inode(ino)?.moved.is_some() && !self.has_none(&key::references_in(slice.id, ino))? => {}
                 Some(_) => return Err(ErrorKind::SliceConflict.into()),
                 None if !self.header.slot_is_open(slice.id.slot()) => return Err(ErrorKind::SliceOfOlderEpoch.into()),
-                None if self.issued_range(session, slice.id)?.is_some() => new.push(slice),
+                None if super::issue::issued_range(&self.txn, session, slice.id)?.is_some() => new.push(slice),
                 // The session has lost the id, for example because it uploads to another bucket now, or the file has left the zone of the id.
                 None if self.header.has_issued(slice.id) || !self.header.owns_slice(slice.id) => {
                     return Err(ErrorKind::SliceConflict.into());

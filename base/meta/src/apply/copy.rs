@@ -45,9 +45,9 @@ impl Apply<'_> {
         copy
     }
 
-    /// Fails with `TooManyLinks` if a copy of these extents would give a slice more than [`super::MAX_REFERENCES`].
+    /// Fails with `TooManyLinks` if a copy of these extents would give a slice too many references.
     pub(super) fn check_references(&self, views: &[ExtentView]) -> Result<(), Fail> {
-        let mut added = NewReferences::default();
+        let mut added = NewReferences::at(self.header.version);
         views.iter().filter(|view| view.slice.id != SliceId::HOLE).try_for_each(|view| added.check(&self.txn, referred_by(view)))
     }
 

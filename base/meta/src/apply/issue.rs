@@ -33,10 +33,19 @@ impl IssuedRange {
     }
 }
 
+/// The range of the session that contains `id`.
+pub(super) fn issued_range(
+    shared: &impl SharedRead,
+    session: SessionId,
+    id: SliceId,
+) -> Result<Option<IssuedRange>, StorageError> {
+    let row = shared.rows(&key::issued(session, id), &key::issued_all(session).end())?.next().transpose()?;
+    Ok(row.map(IssuedRange::read).transpose()?.filter(|range| range.first <= id.0))
+}
+
 /// Whether a session has got this id, and may still commit it.
 pub fn is_issued_to(kv: &dyn KvRead, session: SessionId, id: SliceId) -> Result<bool, StorageError> {
-    let row = kv.scan(Space::Shared, &key::issued(session, id), Some(&key::issued_all(session).end()))?.next().transpose()?;
-    Ok(row.map(IssuedRange::read).transpose()?.is_some_and(|range| range.first <= id.0))
+    Ok(issued_range(&kv, session, id)?.is_some())
 }
 
 /// The slice ids that one state has issued, and those that sessions may still commit.
@@ -127,25 +136,15 @@ impl Apply<'_> {
             self.txn.delete(key)?;
         }
         window.ranges -= closed.len() as u32;
-        if let Some(range) = self.issued_range(session, below)? {
+        if let Some(range) = issued_range(&self.txn, session, below)? {
             self.shorten(session, IssuedRange { first: below.0, ..range })?;
         }
         Ok(Reply::Done)
     }
 
-    /// The range of the session that contains `id`.
-    pub(super) fn issued_range(&self, session: SessionId, id: SliceId) -> Result<Option<IssuedRange>, StorageError> {
-        let end = key::issued_all(session).end();
-        let Some(row) = self.txn.rows(&key::issued(session, id), &end)?.next() else {
-            return Ok(None);
-        };
-        let range = IssuedRange::read(row?)?;
-        Ok((range.first <= id.0).then_some(range))
-    }
-
     /// Removes a committed id from the session's ranges. The caller has checked that it was issued.
     pub(super) fn consume_slice(&mut self, session: SessionId, window: &mut Window, id: SliceId) -> Result<(), StorageError> {
-        let Some(range) = self.issued_range(session, id)? else {
+        let Some(range) = issued_range(&self.txn, session, id)? else {
             return Err(StorageError::damaged(Space::Shared, &key::issued(session, id), "no range has the issued id"));
         };
         if id.0 < range.last {

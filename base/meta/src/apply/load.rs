@@ -234,7 +234,10 @@ impl Apply<'_> {
             } else {
                 slice_index::at_location(&self.txn, id, location)?.0.size
             };
-            require(known == view.slice.size && outcome(NewReferences::default().check(&self.txn, referred_by(&view)))?.is_ok())?;
+            require(
+                known == view.slice.size
+                    && outcome(NewReferences::at(self.header.version).check(&self.txn, referred_by(&view)))?.is_ok(),
+            )?;
         } else {
             let slice = self.loaded_slice(plan, &view)?;
             let new = NewSlice { chunk, position: first.position, id, size: view.slice.size, checksums: Vec::new() };

@@ -84,7 +84,6 @@ pub use region::SharedLedgers;
 pub use regions::{MAX_FORMER, MAX_SWEPT};
 use session::SessionBatch;
 pub use session::{MAX_ISSUED_RANGES, MAX_UNACKNOWLEDGED};
-pub use share::MAX_REFERENCES;
 pub use staged::{MAX_LISTED_CONFLICTS, MAX_STAGED_REPORTS};
 pub use tokens::{MAX_TOKENS, MAX_TOPOLOGY_BYTES};
 pub use truncate::MAX_CUTS;

@@ -19,9 +19,13 @@ use farshore_types::{
 };
 use std::collections::BTreeMap;
 
-/// Most references to one slice, or to one part of a pack, inclusive, besides those that snapshots and their restores add.
-pub const MAX_REFERENCES: u32 = 4096;
-/// Most extents of a source that are searched for the bytes of a pack which it is to share.
+/// From this version on, a slice has any number of references, and a token for a directory shares only the bytes that its source refers to.
+const FREE_SHARING_SINCE: u32 = 4;
+/// Most references to one slice or one part of a pack before that version, inclusive, besides those of snapshots and their restores.
+const FORMER_REFERENCES_MAX: u32 = 4096;
+/// The bound since then, which only keeps the counts from overflowing.
+const REFERENCES_MAX: u32 = 1 << 31;
+/// Most extents of a source that are searched for the bytes which it is to share.
 const SEARCHED_MAX: usize = 64;
 
 /// A slice, and the bytes that a reference has of it.
@@ -36,25 +40,30 @@ fn start_of(shared: &SharedRange) -> u64 {
 }
 
 /// Counts the references that an operation is about to add.
-#[derive(Default)]
 pub(super) struct NewReferences {
+    limit: u32,
     slices: BTreeMap<SliceId, u32>,
     packs: BTreeMap<SliceId, PackRow>,
 }
 
 impl NewReferences {
-    /// Counts one more reference to a live slice. Fails with `TooManyLinks` beyond [`MAX_REFERENCES`].
+    pub fn at(version: u32) -> NewReferences {
+        let limit = if version >= FREE_SHARING_SINCE { REFERENCES_MAX } else { FORMER_REFERENCES_MAX };
+        NewReferences { limit, slices: BTreeMap::new(), packs: BTreeMap::new() }
+    }
+
+    /// Counts one more reference to a live slice. Fails with `TooManyLinks` beyond the version's bound.
     pub fn check(&mut self, shared: &impl SharedRead, (id, part): Referred) -> Result<(), Fail> {
         let sharing = slice_index::location(shared, id)?.ok_or_else(|| not_indexed(id))?.sharing;
         if sharing.is_detached && !self.packs.contains_key(&id) {
             self.packs.extend(shared.row(&key::pack(id))?.map(|row| (id, row)));
         }
         let fits = match self.packs.get_mut(&id) {
-            Some(pack) => pack.count(part, 1) <= MAX_REFERENCES && pack.parts.len() <= MAX_PARTS,
+            Some(pack) => pack.count(part, 1) <= self.limit && pack.parts.len() <= MAX_PARTS,
             None => {
                 let references = self.slices.entry(id).or_insert(sharing.references);
                 *references = references.saturating_add(1);
-                *references <= MAX_REFERENCES
+                *references <= self.limit
             }
         };
         if fits { Ok(()) } else { Err(ErrorKind::TooManyLinks.into()) }
@@ -130,7 +139,8 @@ impl Apply<'_> {
         if !(1..=MAX_COMMIT_SLICES).contains(&ranges.len()) {
             return Err(ErrorKind::InvalidArgument.into());
         }
-        let (mut is_partial, mut added) = (false, NewReferences::default());
+        let (mut is_partial, mut added) = (false, NewReferences::at(self.header.version));
+        let is_confined = self.header.version >= FREE_SHARING_SINCE && self.grant.is_some_and(|grant| grant.is_confined());
         for shared @ &SharedRange { range, slice, offset, .. } in ranges {
             if range.length == 0 || u64::from(range.end()) > CHUNK_SIZE {
                 return Err(ErrorKind::InvalidArgument.into());
@@ -152,8 +162,8 @@ impl Apply<'_> {
                 return Err(ErrorKind::InvalidArgument.into());
             }
             added.check(&self.txn, referred(shared))?;
-            // The other bytes of a pack belong to other files.
-            if added.packs.contains_key(&slice) {
+            // The other bytes of a pack belong to other files. Those of any slice may lie outside a token's directory.
+            if added.packs.contains_key(&slice) || (is_confined && !is_stored_in_source) {
                 let own = referrers(&self.txn, &key::references_in(slice, source), SEARCHED_MAX)?;
                 own.iter().find(|own| contains(own.part, referred(shared).1)).ok_or(ErrorKind::Changed)?;
             }

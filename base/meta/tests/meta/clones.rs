@@ -3,7 +3,7 @@
 use crate::rewind::check_rewind;
 use crate::support::*;
 use farshore_meta::kv::{Memory, Space, Store};
-use farshore_meta::{CLONE_SILENCE_US, MAX_REFERENCES, ReverseReplay, WORK_BUDGET, live_slices, slice_owners};
+use farshore_meta::{CLONE_SILENCE_US, ReverseReplay, WORK_BUDGET, live_slices, slice_owners};
 use farshore_types::loss::{LossRecord, Verb};
 use farshore_types::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -361,11 +361,11 @@ fn a_clone_waits_for_changes_that_another_client_keeps_back() {
 }
 
 #[test]
-fn law_27_a_clone_exceeds_the_references_of_no_slice() {
-    let mut h = History::newest();
+fn law_27_a_clone_exceeds_the_references_of_no_slice_before_version_4() {
+    let mut h = History::of_version(3);
     let (file, other) = (h.make(Ino::ROOT, "file", NewNode::File), h.make(Ino::ROOT, "other", NewNode::File));
     let id = write(&mut h, file, 0, 0, 100);
-    for first in (0..MAX_REFERENCES).step_by(128) {
+    for first in (0..crate::sharing::FORMER_REFERENCES_MAX).step_by(128) {
         h.op(share(file, other, (first..first + 128).map(|position| shared(position, 1, id, 0)).collect())).unwrap();
     }
     assert_eq!(begin(&mut h, ALICE, file, root()), Err(ErrorKind::TooManyLinks));
@@ -377,6 +377,8 @@ fn law_27_a_clone_exceeds_the_references_of_no_slice() {
     assert_eq!(begin(&mut h, ALICE, kept, Cloner { uid: 7, ..root() }), Err(ErrorKind::TooManyLinks));
     let restored = clone_as(&mut h, top, "restored", root()).unwrap();
     assert_eq!(entries(&h, restored).len(), 2, "root can restore whatever snapshot was taken");
+    h.raise();
+    clone_as(&mut h, file, "further", root()).unwrap();
 }
 
 #[test]

@@ -2,10 +2,11 @@
 
 use crate::recount::assert_sound;
 use crate::rewind::check_rewind;
+use crate::sharing::FORMER_REFERENCES_MAX;
 use crate::snapshots::{begin, find, finish_jobs, purge_all};
 use crate::support::*;
 use farshore_meta::kv::{Memory, Space, Store};
-use farshore_meta::{MAX_REFERENCES, is_pack_within, pack_page, packs_to_repack, sparse_pack};
+use farshore_meta::{WHOLE_SLICE, pack_page, packs_to_repack, reached_bytes, sparse_pack};
 use farshore_mutate::hex;
 use farshore_types::pack::{PackedWrite, Repack, SparsePack};
 use farshore_types::quota::{QuotaChange, QuotaTarget};
@@ -48,10 +49,13 @@ impl Packing {
 
     /// With all files written, and the journal closed.
     fn written(count: u32) -> Packing {
-        let mut it = Packing::new(count);
-        (0..count).for_each(|number| assert_eq!(it.step(ALICE, it.write(number)).err(), None));
-        it.h.op(of_journal(JournalAction::Close)).unwrap();
-        it
+        Packing::new(count).filled()
+    }
+
+    fn filled(mut self) -> Packing {
+        (0..self.files.len() as u32).for_each(|number| assert_eq!(self.step(ALICE, self.write(number)).err(), None));
+        self.h.op(of_journal(JournalAction::Close)).unwrap();
+        self
     }
 
     fn write(&self, number: u32) -> ExtendedChange {
@@ -194,23 +198,29 @@ fn law_36_a_file_gives_no_access_to_the_other_bytes_of_its_pack() {
         let refused = it.h.op(share(it.files[1], copy, vec![shared(0, length, it.pack.id, offset)])).err();
         assert_eq!(refused, (!is_own).then_some(ErrorKind::Changed), "{length} bytes at {offset}");
     }
-    let is_within = |it: &Packing| is_pack_within(&*it.h.store.read().unwrap(), it.pack.id, it.dir).unwrap();
-    assert_eq!(is_within(&it), Some(true));
+    let reached = |it: &Packing| {
+        Vec::from_iter(
+            reached_bytes(&*it.h.store.read().unwrap(), it.pack.id, it.dir).unwrap().into_iter().map(|(_, bytes)| bytes),
+        )
+    };
+    assert_eq!(reached(&it), [WHOLE_SLICE]);
     it.h.op(rename(it.dir, "0", Ino::ROOT, "0", RenameMode::Replace)).unwrap();
-    assert_eq!(is_within(&it), Some(false));
+    assert_eq!(reached(&it), [10..20, 20..30]);
     it.h.op(Op::Truncate { ino: it.files[0], size: 0 }).unwrap();
-    assert_eq!(is_within(&it), Some(false), "dead bytes may have been anybody's");
+    assert_eq!(reached(&it), [10..20, 20..30], "dead bytes may have been anybody's");
 }
 
 #[test]
-fn the_limit_on_references_counts_for_each_file_of_a_pack() {
-    let mut it = Packing::written(2);
-    for _ in 0..MAX_REFERENCES / 255 {
+fn the_former_limit_on_references_counts_for_each_file_of_a_pack() {
+    let mut it = Packing::on(History::of_version(3), 2).filled();
+    for _ in 0..FORMER_REFERENCES_MAX / 255 {
         it.share(0, 255).unwrap();
     }
-    it.share(0, MAX_REFERENCES % 255 - 1).unwrap();
+    it.share(0, FORMER_REFERENCES_MAX % 255 - 1).unwrap();
     assert_eq!(it.share(0, 1), Err(ErrorKind::TooManyLinks));
     it.share(1, 255).unwrap();
+    it.h.raise();
+    it.share(0, 1).unwrap();
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn quota(target: QuotaTarget, inodes: u64) -> Control {
     Control::Quota(QuotaChange::Set { target, bytes: None, inodes: Some(inodes) })
 }
 
-fn token(id: u8, root: Ino) -> Control {
+pub fn token(id: u8, root: Ino) -> Control {
     let (grant, name, subdir) = (Grant { root, ..Grant::ALL }, String::new(), String::new());
     Control::AddToken(Token { id: TokenId([id; 8]), hash: [id; 32], name, grant, subdir, from: vec![], expires: None })
 }

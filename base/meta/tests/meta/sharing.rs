@@ -3,12 +3,18 @@
 use crate::rewind::check_rewind;
 use crate::support::*;
 use farshore_meta::kv::{Memory, Store};
-use farshore_meta::{MAX_REFERENCES, slice_owners};
+use farshore_meta::{WHOLE_SLICE, reached_bytes, slice_owners};
 use farshore_types::*;
+
+/// The most references to one slice before version 4.
+pub const FORMER_REFERENCES_MAX: u32 = 4096;
 
 /// A file with one slice of 100 bytes, and an empty file.
 fn two_files() -> (History<Memory>, Ino, Ino, SliceId) {
-    let mut h = History::newest();
+    two_files_in(History::newest())
+}
+
+fn two_files_in(mut h: History<Memory>) -> (History<Memory>, Ino, Ino, SliceId) {
     let (source, copy) = (h.make(Ino::ROOT, "source", NewNode::File), h.make(Ino::ROOT, "copy", NewNode::File));
     let id = h.alloc(ALICE, 1);
     h.op(commit(source, vec![slice(id, 0, 0, 100)])).unwrap();
@@ -71,11 +77,35 @@ fn a_share_with_one_wrong_range_changes_nothing() {
 }
 
 #[test]
-fn law_27_the_references_to_one_slice_are_bounded() {
-    let (mut h, source, copy, id) = two_files();
+fn law_31_a_directory_reaches_only_the_bytes_that_were_shared_with_its_files_and_cannot_widen_them() {
+    let (mut h, source, _, id) = two_files();
+    let team = h.make(Ino::ROOT, "team", NewNode::Directory);
+    let copy = h.make(team, "copy", NewNode::File);
+    let reached = |h: &History<Memory>, root| {
+        Vec::from_iter(reached_bytes(&*h.store.read().unwrap(), id, root).unwrap().into_iter().map(|(_, bytes)| bytes))
+    };
+    assert_eq!((reached(&h, Ino::ROOT), reached(&h, team)), (vec![WHOLE_SLICE], vec![]));
+    h.op(share(source, copy, vec![shared(0, 10, id, 20), shared(10, 60, id, 40)])).unwrap();
+    assert_eq!(reached(&h, team), [20..30, 40..100]);
+
+    let confined = SessionId([9; 16]);
+    h.control(crate::parts::token(1, team)).unwrap();
+    h.control(Control::OpenSessionBy { session: confined, info: info(), token: TokenId([1; 8]) }).unwrap();
+    for (offset, refusal) in [(0, Some(ErrorKind::Changed)), (26, Some(ErrorKind::Changed)), (25, None)] {
+        assert_eq!(h.apply_op(confined, share(copy, copy, vec![shared(500, 5, id, offset)])).outcomes.remove(0).err(), refusal);
+    }
+    h.op(share(source, copy, vec![shared(100, 50, id, 0)])).unwrap();
+    assert_eq!(reached(&h, team), [WHOLE_SLICE]);
+}
+
+#[test]
+fn law_27_the_references_to_one_slice_are_bounded_only_before_version_4() {
+    let (mut h, source, copy, id) = two_files_in(History::of_version(3));
     let at = |position| shared(position, 1, id, 0);
-    for first in (0..MAX_REFERENCES).step_by(128) {
+    for first in (0..FORMER_REFERENCES_MAX).step_by(128) {
         h.op(share(source, copy, (first..first + 128).map(at).collect())).unwrap();
     }
-    assert_eq!(h.op(share(source, copy, vec![at(MAX_REFERENCES)])), Err(ErrorKind::TooManyLinks));
+    assert_eq!(h.op(share(source, copy, vec![at(FORMER_REFERENCES_MAX)])), Err(ErrorKind::TooManyLinks));
+    h.raise();
+    h.op(share(source, copy, vec![at(FORMER_REFERENCES_MAX)])).unwrap();
 }

@@ -1,9 +1,9 @@
 //! A bucket whose credentials the volume's nodes keep. Reads and new objects go straight to the service with a node's signature. A node carries
-//! out all else, and any request that the service has not accepted.
+//! out all else, most requests for small objects, and any request that the service has not accepted.
 
 use super::bearer::Bearer;
 use crate::bucket::part_sums;
-use crate::keeper::{Call, Keeper, Operation, Presigned, Reply, SIGNATURE_LIFETIME};
+use crate::keeper::{Call, Keeper, Operation, Presigned, Reply, SIGNATURE_LIFETIME, SMALL_BYTES};
 use crate::limited::limited;
 use crate::{
     Bucket, BucketError, BucketUrl, Connections, LifecycleRule, ListPage, Located, ObjectMeta, PutOutcome, Retention, Tag,
@@ -48,9 +48,15 @@ struct Kept {
 }
 
 impl Kept {
-    /// The wait for a node is no silence of the bucket. Without `data`, the node may sign the request.
-    async fn ask(&self, name: &str, operation: Operation, data: Option<Bytes>) -> Result<(Reply, Bytes), BucketError> {
-        let (transfer, wants_signature, data) = (Transfer::current(), data.is_none(), data.unwrap_or_default());
+    /// The wait for a node is no silence of the bucket.
+    async fn ask(
+        &self,
+        name: &str,
+        operation: Operation,
+        data: Bytes,
+        wants_signature: bool,
+    ) -> Result<(Reply, Bytes), BucketError> {
+        let transfer = Transfer::current();
         let call = Call { bucket: self.url().to_owned(), object: name.to_owned(), operation, wants_signature, ground: None };
         transfer.pass_up(data.len()).await;
         let (sent, asked) = (data.len(), transfer.hold(self.keeper.ask(call, data)).await);
@@ -65,7 +71,7 @@ impl Kept {
     }
 
     async fn relay(&self, name: &str, operation: Operation, data: Bytes) -> Result<Reply, BucketError> {
-        Ok(self.ask(name, operation, Some(data)).await?.0)
+        Ok(self.ask(name, operation, data, false).await?.0)
     }
 
     fn unexpected(&self, name: &str, reply: &Reply) -> BucketError {
@@ -84,7 +90,7 @@ impl Kept {
         let is_fresh = |(_, asked): &(Arc<Presigned>, Instant)| asked.elapsed() + SIGNATURE_SPARE < SIGNATURE_LIFETIME;
         let (signed, _) = match (self.signatures.get(name).filter(is_fresh), Instant::now()) {
             (Some(known), _) => known,
-            (None, asked) => match self.ask(name, operation.clone(), None).await? {
+            (None, asked) => match self.ask(name, operation.clone(), Bytes::new(), true).await? {
                 (Reply::Signed(signed), _) => {
                     let signed = (Arc::new(signed), asked);
                     self.signatures.insert(name.to_owned(), signed.clone());
@@ -101,7 +107,7 @@ impl Kept {
             return Ok(fetched);
         }
         self.signatures.remove(name);
-        self.object(name, self.ask(name, operation, Some(Bytes::new())).await?)
+        self.object(name, self.ask(name, operation, Bytes::new(), false).await?)
     }
 }
 
@@ -125,10 +131,11 @@ impl Bucket for Kept {
     async fn put_new(&self, name: &str, data: Bytes, crc32c: u32) -> Result<PutOutcome, BucketError> {
         let parts = part_sums(self.url(), name, &data, crc32c)?;
         let operation = Operation::Create { size: parts.size(), sums: parts.sums().to_vec() };
-        if let (Reply::Signed(signed), _) = self.ask(name, operation.clone(), None).await?
-            && self.bearer.create(name, &signed, &data).await?
-        {
-            return Ok(PutOutcome::Created);
+        let small = if data.len() <= SMALL_BYTES { data.clone() } else { Bytes::new() };
+        match self.ask(name, operation.clone(), small, true).await?.0 {
+            Reply::Stored(outcome) => return Ok(outcome),
+            Reply::Signed(signed) if self.bearer.create(name, &signed, &data).await? => return Ok(PutOutcome::Created),
+            _ => {}
         }
         match self.relay(name, operation, data).await? {
             Reply::Stored(outcome) => Ok(outcome),

@@ -38,6 +38,13 @@ fn mount(world: &World, token: &str, region: Option<&str>, more: &[&str]) -> Mou
     world.mount(MountSpec { name: &format!("{token}-{}", region.unwrap_or(PRIMARY)), region, flags: &flags, within: None })
 }
 
+/// Gives an embedded bucket and the nodes other credentials.
+pub fn rotate(world: &World, region: &str, access_key: &str) {
+    let (file, keys) =
+        (world.dir().join(format!("secrets/{region}.json")), format!("access_key={access_key}\nsecret_key=of-{region}\n"));
+    farshore_control::internal::deployment::tls::write(&file, &keys).unwrap();
+}
+
 /// The primary's bucket, and the file of its keys.
 pub struct Owned {
     pub url: String,
@@ -82,7 +89,10 @@ impl Owned {
         let call =
             encode(&Call { bucket: self.url.clone(), object: object.to_owned(), operation, wants_signature, ground: None });
         let header = Some(v1::Header { token: identity.token(), ..farshore_wire::header("demo", 0) });
-        let request = dial::request(&identity, v1::KeeperRequest { header, call, data: "forged".into() });
+        let request = dial::request(
+            &identity,
+            v1::KeeperRequest { header, call, data: if wants_signature { "" } else { "forged" }.into() },
+        );
         let address = world.address(node).unwrap();
         let answer =
             block_on(async { dial::keeper(&identity, &address).await.unwrap().ask(request).await.unwrap().into_inner() });
@@ -149,8 +159,13 @@ fn each_token_opens_only_what_it_allows(world: &World, owned: &Owned, is_signed:
 
         if kind != "--read-only" {
             let mounted = mount(world, token, None, &[]);
-            write_durably(&mounted.join(format!("new-{at}")), case.as_bytes()).unwrap();
-            assert_eq!(world.operate(PRIMARY, &format!("cat demo:{subdir}/new-{at}")).done().text(), case);
+            // Its first block is signed, and its second one is small.
+            let content = case.repeat((70 << 10) / case.len());
+            write_durably(&mounted.join(format!("new-{at}")), content.as_bytes()).unwrap();
+            assert!(
+                world.operate(PRIMARY, &format!("cat demo:/new-{at} --token tokens/{token}")).done().text() == content,
+                "{case}"
+            );
             mounted.unmount();
         }
     }
@@ -160,8 +175,13 @@ fn each_token_opens_only_what_it_allows(world: &World, owned: &Owned, is_signed:
     wait_for("the node's own probe", SOON, || (is_direct() == is_signed).then_some(()));
 
     let id = create(world, "brief", "--operator");
-    assert!(world.operate(PRIMARY, "backup demo --token tokens/brief").done().text().contains(PRIMARY));
-    assert!(matches!(owned.ask((world, "use-a"), "brief", "other/x", Operation::Delete), Ok((Reply::Refused(_), _))));
+    world.operate(PRIMARY, "fsck demo --token tokens/brief").done();
+    let listing = Operation::List { after: None, limit: 9 };
+    for (object, operation) in
+        [("other/x", Operation::Delete), (&backup, Operation::Delete), (&backup, Operation::Get(None)), ("demo/", listing)]
+    {
+        assert!(matches!(owned.ask((world, "use-a"), "brief", object, operation), Ok((Reply::Refused(_), _))), "{object}");
+    }
     match owned.ask((world, "euw-a"), "brief", &shared, Operation::Get(None)).unwrap() {
         (Reply::Signed(signed), _) => assert!(signed.url.contains("X-Amz-Expires=240&"), "it must end within five minutes"),
         (_, data) => assert_eq!(data, SHARED),
@@ -234,6 +254,30 @@ fn law_31_a_token_for_a_directory_gets_only_its_own_bytes_of_a_pack() {
 }
 
 #[test]
+fn law_31_a_token_for_a_directory_gets_only_the_frames_that_were_shared_with_its_file() {
+    fuse::require_fuse();
+    let (world, keys) = crate::encryption::encrypted_world("");
+    let (owned, owner) = (Owned::embedded(&world), world.mount(MountSpec { name: "owner", ..MountSpec::default() }));
+    let secret = Vec::from_iter((0..300_000u32).map(|at| (at % 251) as u8));
+    write_durably(&owner.join("secret"), &secret).unwrap();
+    let share = "import os; os.copy_file_range(os.open('secret', 0), os.open('team/part', os.O_CREAT | 1), 1000, 100000)";
+    run(owner.path(), &format!("mkdir team; python3 -c \"{share}\""));
+    create(&world, "team", "--read-only --subdir /team");
+
+    let (name, stored) = owned.objects("demo/chunks/").pop_first().unwrap();
+    let ask = |operation| owned.ask((&world, "use-a"), "team", &name, operation).unwrap();
+    assert!(matches!(ask(Operation::Get(None)), (Reply::Failed(BucketError::Withheld { .. }), _)));
+    let (reply, cut) = ask(Operation::Pieces { crc32c: PartSums::of(&stored).crc32c(), needed: vec![] });
+    assert!(
+        matches!(&reply, Reply::Pieces(pieces) if pieces.iter().eq([&(3 << 15..4 << 15)])) && cut.len() < 33 << 10,
+        "{reply:?}"
+    );
+    let key = keys.path().join("key.pem");
+    let team = mount(&world, "team", None, &["--encrypt-rsa-key", key.to_str().unwrap()]);
+    assert!(fs::read(team.join("part")).unwrap() == secret[100_000..101_000]);
+}
+
+#[test]
 fn law_31_mounts_with_only_tokens_go_on_through_new_keys_and_a_killed_leader_and_copy_and_delete_blocks() {
     fuse::require_fuse();
     let world = World::start(WorldOptions { nodes: 3, block_size: "64KiB" });
@@ -250,12 +294,7 @@ fn law_31_mounts_with_only_tokens_go_on_through_new_keys_and_a_killed_leader_and
     let loads = roots.each_ref().map(|root| Load::slow(root));
     let go_on = || loads.iter().for_each(|load| load.wait_for_more(3, 2 * SOON));
     go_on();
-    for region in [PRIMARY, MIRROR] {
-        let file = world.dir().join(format!("secrets/{region}.json"));
-        fs::write(file.with_extension("new"), format!("access_key=rotated{}\nsecret_key=another-secret\n", region.len()))
-            .unwrap();
-        fs::rename(file.with_extension("new"), file).unwrap();
-    }
+    [PRIMARY, MIRROR].into_iter().for_each(|region| rotate(&world, region, "rotated"));
     wait_for("the bucket to refuse the stored keys", SOON, || {
         go_on();
         world.client_logs().contains("the nodes stand in for the credentials in the token file").then_some(())

@@ -67,6 +67,11 @@ impl Keeper {
         let permission = permission::of(rights, (&volume, region), &call).await?;
         let kept = self.bucket(address, &call).await?;
         if call.wants_signature && matches!(permission, Permission::AsAsked) {
+            if region.is_some_and(|region| rights.is_beside(&volume, region))
+                && let Some(done) = relay::if_small(&kept, &call, &data).await
+            {
+                return Ok(done);
+            }
             let upload = match &call.operation {
                 Operation::Get(_) | Operation::Head => None,
                 Operation::Create { size, sums } if *size <= MAX_OBJECT_MESSAGE_BYTES as u64 => Some(

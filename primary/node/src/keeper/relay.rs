@@ -1,14 +1,30 @@
 //! Carries out the requests that a node does not sign.
 
+use super::kept_bucket::KeptBucket;
 use super::permission::Permission;
 use bytes::Bytes;
-use farshore_codec::Codec;
-use farshore_objects::keeper::{Call, Operation, Reply};
+use farshore_objects::keeper::{Call, Operation, Reply, SMALL_BYTES};
 use farshore_objects::parts::PartSums;
-use farshore_objects::{Bucket, BucketError, ObjectMeta};
+use farshore_objects::{Bucket, BucketError, ObjectMeta, check_data};
+use farshore_types::BlockKey;
+use std::time::Duration;
 
 /// Most objects in one page of a listing.
 const LISTED_MAX: usize = 1000;
+/// After so long, the client of a small block gets a signature instead. It can then turn to another bucket if this one is silent.
+const SMALL_WITHIN: Duration = Duration::from_millis(250);
+
+/// Carries out a call that is allowed as it is and could be signed, if its block is small and that succeeds soon.
+pub(super) async fn if_small(kept: &KeptBucket, call: &Call, data: &Bytes) -> Option<(Reply, Bytes)> {
+    let block = BlockKey::parse(call.object.split_once('/')?.1).ok()?;
+    let is_small = match call.operation {
+        Operation::Get(_) | Operation::Head => block.size as usize <= SMALL_BYTES,
+        Operation::Create { size, .. } => size == data.len() as u64,
+        _ => false,
+    };
+    let _permit = is_small.then(|| kept.relays.try_acquire().ok())??;
+    tokio::time::timeout(SMALL_WITHIN, carry_out(&*kept.bucket, call.clone(), data.clone(), Permission::AsAsked)).await.ok()?.ok()
+}
 
 pub(super) async fn carry_out(
     bucket: &dyn Bucket,
@@ -20,12 +36,11 @@ pub(super) async fn carry_out(
     let without_content = |reply| (reply, Bytes::new());
     let damaged = |detail: String| BucketError::Damaged { bucket: bucket.url().to_owned(), object: name.clone(), detail };
     match (call.operation, permission) {
-        (Operation::Pieces { crc32c, .. }, Permission::Pieces(block, pieces)) => {
+        (Operation::Pieces { crc32c, .. }, Permission::Pieces(codec, block, pieces)) => {
             let (stored, _) = bucket.get(name).await?;
-            verify(bucket, name, &stored, crc32c)?;
-            let whole = Codec::Plain.decode(block, crc32c, &stored).map_err(|error| damaged(error.to_string()))?;
-            let content = Vec::from_iter(pieces.iter().map(|piece| &whole[piece.start as usize..piece.end as usize])).concat();
-            Ok((Reply::Pieces(pieces), content.into()))
+            check_data(bucket.url(), name, &stored, crc32c)?;
+            let content = codec.cut(block, crc32c, &stored, &pieces).map_err(|error| damaged(error.to_string()))?;
+            Ok((Reply::Pieces(pieces), content))
         }
         // The checksums of the parts would tell of other files' bytes.
         (_, Permission::Pieces(..)) => Ok(without_content(Reply::Object(ObjectMeta { parts: None, ..bucket.head(name).await? }))),
@@ -45,20 +60,10 @@ pub(super) async fn carry_out(
     }
 }
 
-fn verify(bucket: &dyn Bucket, name: &str, data: &[u8], expected: u32) -> Result<(), BucketError> {
-    let found = crc32c::crc32c(data);
-    (found == expected).then_some(()).ok_or_else(|| BucketError::Corrupt {
-        bucket: bucket.url().to_owned(),
-        object: name.to_owned(),
-        expected,
-        found,
-    })
-}
-
 /// Replaces an object for a worker. Anybody can make other bytes with the same CRC, so an object that is intact keeps its own.
 async fn repair(bucket: &dyn Bucket, name: &str, data: Bytes, crc32c: u32) -> Result<(), BucketError> {
     use BucketError::{Archived, Corrupt, Damaged, NotFound};
-    verify(bucket, name, &data, crc32c)?;
+    check_data(bucket.url(), name, &data, crc32c)?;
     let data = match bucket.get(name).await {
         Ok((present, _)) if crc32c::crc32c(&present) == crc32c => present,
         Ok(_) | Err(NotFound { .. } | Corrupt { .. } | Damaged { .. } | Archived { .. }) => data,

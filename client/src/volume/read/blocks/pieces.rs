@@ -58,7 +58,11 @@ impl Blocks {
         needed: Vec<Range<u32>>,
     ) -> Result<Bytes, BlockError> {
         let unfit = || BlockError::Failed("a node has sent other pieces of it than those that are needed".to_owned());
-        let fetch = || async { Pieces::of(self.remote.pieces(&block, &needed).await?).map(Arc::new).ok_or_else(unfit) };
+        let fetch = || async {
+            let (places, cut) = self.remote.pieces(&block, &needed).await?;
+            let data = self.codec.decode_pieces(block.key, (block.stored_length, block.crc32c), cut, &places);
+            Pieces::of((places, data.map_err(|error| BlockError::Failed(error.to_string()))?)).map(Arc::new).ok_or_else(unfit)
+        };
         if let Some(data) = self.pieces.get_or_insert_async(&block, fetch()).await?.assemble(&range, &needed) {
             return Ok(data);
         }

@@ -54,8 +54,8 @@ impl Uploads {
     /// not answer, or if the client has no credentials for it.
     pub async fn withdraw(&self, created: &[BlockKey]) {
         for block in created {
-            if let Err(error) = self.stores().first().delete(block).await {
-                tracing::debug!(%block, "an object that no file names stays in the bucket: {error}");
+            if let Err(error) = self.stores().first().withdraw(block).await {
+                return tracing::debug!(%block, "objects that no file names stay in the bucket: {error}");
             }
         }
     }
