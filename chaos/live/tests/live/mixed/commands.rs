@@ -25,6 +25,7 @@ pub const COMMANDS: &[Event] = &[
     Event::under_load("drained mounts", drain_mounts),
     Event::under_load("revocation", revoke_token),
     Event::under_load("key rotation", rotate_key).needs(&[Encryption]),
+    Event::under_load("new credentials", rotate_credentials).weight(2),
     Event::under_load("quota", change_quota).weight(2),
     Event::under_load("emptied trash", empty_trash).needs(&[Trash]),
     Event::under_load("gc, heal and repair", clean_up),
@@ -52,6 +53,12 @@ pub fn switch_over(stage: &mut Stage) {
     stage.site.run(&format!("switchover demo --to {} --timeout 2m", stage.site.mirror()));
     stage.site.exchange_roles();
     stage.let_pass(500, 1500);
+}
+
+fn rotate_credentials(stage: &mut Stage) {
+    let (site, region) = (stage.site, super::disasters::any_region(stage));
+    crate::kept_keys::rotate(&site.world, region, &site.fresh("rotated"));
+    stage.let_pass(2000, 5000);
 }
 
 /// The programs of the second mount run in either region.
