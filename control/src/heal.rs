@@ -345,7 +345,7 @@ async fn check_bucket(deployment: &Deployment, volume: &str, region: &RegionSpec
     let (name, url) = (&region.name, &region.bucket.url);
     let bucket = open_bucket(&deployment.dir, &deployment.topology, region).await?;
     // A request ends by itself when nothing moves on its connection.
-    let Err(why) = bucket.list(&format!("{volume}/"), None, 1).await else { return Ok(()) };
+    let Err(why) = bucket.list(&format!("{volume}/chunks"), None, 1).await else { return Ok(()) };
     let what = format!("the bucket of {name} ({url}) cannot be listed: {why}");
     Err(Error::unavailable(what, "bring it back, then repeat the command; see `farshore status` and the runbook bucket-lost"))
 }

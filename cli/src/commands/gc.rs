@@ -35,7 +35,7 @@ struct Report<'a> {
 }
 
 pub async fn run(args: Args) -> Done {
-    let deployment = args.world.location_for(args.json).running()?;
+    let deployment = args.world.location_for(args.json).with_volume(args.volume.as_deref()).await?;
     let (collected, packs) = tokio::select! {
         collected = deployment.gc_with_packs(args.volume.as_deref(), args.delete) => collected?,
         interrupted = shutdown::interrupted() => return Err(interrupted),

@@ -37,7 +37,7 @@ was repaired. It is 1 when a block is still damaged or could not be read, or whe
 broken off goes on at the rate of the background.";
 
 pub async fn run(args: Args) -> Done {
-    let deployment = args.world.location_for(args.json).running()?;
+    let deployment = args.world.location_for(args.json).with_volume(args.volume.as_deref()).await?;
     let bytes_per_second =
         args.bandwidth.as_deref().map(|text| parse_rate(&deployment.context, "--bandwidth", text)).transpose()?;
     let options = ScrubOptions { region: args.target.clone(), resume: args.resume, bytes_per_second };

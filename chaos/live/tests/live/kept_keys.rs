@@ -175,7 +175,12 @@ fn each_token_opens_only_what_it_allows(world: &World, owned: &Owned, is_signed:
     wait_for("the node's own probe", SOON, || (is_direct() == is_signed).then_some(()));
 
     let id = create(world, "brief", "--operator");
-    world.operate(PRIMARY, "fsck demo --token tokens/brief").done();
+    for verb in ["fsck", "gc"] {
+        let mut command = world.command(&[verb, "demo", "--token", "brief"]);
+        command.env_remove("FARSHORE_TOPOLOGY").env_remove("FARSHORE_DIR").current_dir(world.scratch("tokens"));
+        let ended = farshore_live::process::run(&mut command, 2 * SOON);
+        assert!(ended.status.success(), "{verb}: {}", ended.stderr);
+    }
     let listing = Operation::List { after: None, limit: 9 };
     for (object, operation) in
         [("other/x", Operation::Delete), (&backup, Operation::Delete), (&backup, Operation::Get(None)), ("demo/", listing)]
