@@ -67,15 +67,15 @@ fn the_units_get_the_variables_and_the_home_of_the_command_or_it_refuses() {
 
     // Only the worker's unit copies to the target, and only the profile in a home directory opens both buckets.
     let profile = "mkdir -p /var/me/.aws; export HOME=/var/me SSL_CERT_FILE=/var/me/ca.pem
-        cp ../va1/var/lib/farshore/tls/ca.pem /var/me
+        cp ../va1/ca.pem /var/me
         printf '[default]\\naws_access_key_id=first\\naws_secret_access_key=secret\\n' >/var/me/.aws/credentials";
     machines.run("va2", "farshore down --purge --dir /var/lib/farshore; [ ! -e /etc/farshore/units.env ]");
-    let again = FOUND.replace("office --listen 10.1.0.11", "office/other --listen 10.1.0.12:7412");
+    machines.run("va1", "cp /var/lib/farshore/tls/ca.pem .; farshore down --purge --dir /var/lib/farshore");
+    let again = FOUND.replace("office --listen 10.1.0.11", "office/other --listen 10.1.0.12");
     machines.run("va2", &format!("{profile}; {again}; echo one >one; farshore cp one files:/; {target}"));
     machines.run("va2", &format!("{profile}; farshore wait files:/one --region far --data"));
     machines.run("va2", "grep -z ^HOME=/var/me /proc/$(cat /run/farshore-node-worker@main-1)/environ");
-    machines.run("va1", "farshore down --purge --dir /var/lib/farshore");
     machines.run("va2", "HOME=/var/me farshore node invite third --out ../va1/invitation");
-    let join = "AWS_EC2_METADATA_DISABLED=true farshore node join invitation --listen 10.1.0.11";
+    let join = "AWS_EC2_METADATA_DISABLED=true SSL_CERT_FILE=ca.pem farshore node join invitation --listen 10.1.0.11";
     machines.refused("va1", join, "no credentials found in chain");
 }
