@@ -175,6 +175,7 @@ fn each_token_opens_only_what_it_allows(world: &World, owned: &Owned, is_signed:
     wait_for("the node's own probe", SOON, || (is_direct() == is_signed).then_some(()));
 
     let id = create(world, "brief", "--operator");
+    assert!(world.operate(PRIMARY, "backup demo --token tokens/brief").done().text().contains(PRIMARY), "by the topology's keys");
     for verb in ["fsck", "gc"] {
         let mut command = world.command(&[verb, "demo", "--token", "brief"]);
         command.env_remove("FARSHORE_TOPOLOGY").env_remove("FARSHORE_DIR").current_dir(world.scratch("tokens"));
