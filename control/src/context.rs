@@ -22,6 +22,7 @@ pub struct Context {
     /// The timeout, and when the present step began.
     step: Option<(Duration, Arc<Mutex<Instant>>)>,
     callback: Option<Callback>,
+    uninterrupted: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl fmt::Debug for Context {
@@ -49,6 +50,11 @@ impl Context {
 /// What operations call.
 #[doc(hidden)]
 impl Context {
+    /// Waits for the step that goes on when its operation is dropped, such as the start of a node that it has stopped. That step has the guard.
+    pub async fn uninterrupted(&self) -> tokio::sync::OwnedMutexGuard<()> {
+        self.uninterrupted.clone().lock_owned().await
+    }
+
     /// Begins a step, which gets the whole of the timeout.
     pub fn next_step(&self) {
         if let Some((_, began)) = &self.step {

@@ -100,7 +100,9 @@ pub(crate) async fn restart(deployment: &Deployment, member: NodeInRegion<'_>) -
         }
         // In a task of its own, so that a caller who gives up does not leave the node stopped.
         let (deployment, name) = (deployment.clone(), name.clone());
+        let turn = deployment.context.uninterrupted().await;
         let cycle = tokio::spawn(async move {
+            let _turn = turn;
             deployment.stop_process(&process).await?;
             deployment.start_node(&name).await
         });
@@ -141,7 +143,16 @@ async fn await_voters(deployment: &Deployment, member: NodeInRegion<'_>, when: P
     let wait = deployment.context.wait(what, deployment.context.patience(CAUGHT_UP_WITHIN));
     loop {
         let missing = match wait.attempt(caller.ask(member.region, &AdminCall::Members)).await? {
-            Ok(answer) => missing(&answer.try_into()?, &member.node.name, when),
+            Ok(answer) => {
+                let mut view: MembersView = answer.try_into()?;
+                view.members.retain(|member| member.voter);
+                // The leader counts a node as answering for some seconds after its death.
+                let addresses = Vec::from_iter(view.members.iter().map(|member| member.address.clone()));
+                for (member, health) in view.members.iter_mut().zip(caller.client().health_of_all(&addresses).await) {
+                    member.answers = member.answers.filter(|_| health.is_ok());
+                }
+                missing(&view, &member.node.name, when)
+            }
             Err(error) if error.is_transient() => vec![error.to_string()],
             Err(error) => return Err(error.into()),
         };

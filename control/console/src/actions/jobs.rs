@@ -178,10 +178,12 @@ impl Jobs {
         let changes_volumes = action.is_about_volumes();
         let own_output = Output { jobs: self.clone(), id, cancel: cancel.clone() };
         let (jobs, output, done) = (self.clone(), own_output.clone(), action.clone());
+        let context = farshore_control::Context::default();
+        let own_context = context.clone();
         // In a task of its own, so that the job also ends if the operation panics.
         let mut performed = tokio::spawn(async move {
             match &jobs.performer {
-                Performer::Library(operations) => operations.perform(&jobs.volume, action, output).await,
+                Performer::Library(operations) => operations.perform(&jobs.volume, action, context, output).await,
                 Performer::Program(program) => program.run(action.words(&jobs.volume), output).await,
             }
         });
@@ -192,6 +194,7 @@ impl Jobs {
                 performed.await
             }
         };
+        drop(own_context.uninterrupted().await);
         if ended.as_ref().is_err_and(JoinError::is_cancelled) {
             own_output.append(CANCELLED.as_bytes());
         }

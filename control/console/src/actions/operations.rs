@@ -37,9 +37,9 @@ struct Request<'a> {
 
 impl Operations {
     /// Writes the operation's progress and its outcome to `output`, and returns the exit code that its command would have.
-    pub(super) async fn perform(&self, volume: &str, action: Action, output: Output) -> i32 {
+    pub(super) async fn perform(&self, volume: &str, action: Action, context: Context, output: Output) -> i32 {
         let progress = output.clone();
-        let context = Context::default().with_progress(move |event| match event {
+        let context = context.with_progress(move |event| match event {
             Event::Note(text) | Event::Done(text) => write(&progress, text),
             Event::Waiting { what, why } => write(&progress, &format!("waiting for {what}: {why}")),
             _ => {}
