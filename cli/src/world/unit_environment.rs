@@ -15,6 +15,8 @@ use std::path::{Path, PathBuf};
 
 /// The ends of the names of variables whose credentials expire.
 const TEMPORARY: [&str; 2] = ["_SESSION_TOKEN", "_ACCESS_TOKEN"];
+/// The ends of the names of variables that say nothing of who a process is.
+const NO_IDENTITY: [&str; 5] = ["_REGION", "_PAGER", "_OUTPUT", "_RETRY_MODE", "_MAX_ATTEMPTS"];
 const PROXIES: [&str; 4] = ["HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY", "NO_PROXY"];
 const USE_A_FILE: &str = "put the credentials into a file of root, and name it with --credentials or in the topology";
 
@@ -146,6 +148,7 @@ pub fn check_further(host: Option<&Host>, source: Option<&Source>, kind: BucketK
             let ((starts, files), own) = (chain(kind), own_variables());
             let is_read = |name: &str, value: &str| match name {
                 "HOME" => files.iter().any(|file| Path::new(value).join(file).exists()),
+                _ if NO_IDENTITY.iter().any(|end| name.ends_with(end)) => false,
                 _ => !value.is_empty() && starts.iter().any(|start| name.starts_with(start)),
             };
             own.into_iter().find(|(name, value)| is_read(name, value) && !lines.contains_key(name))
