@@ -101,7 +101,7 @@ impl Deployment {
         for zone in &zones {
             let mut next = Some(selection.first());
             while let Some(from) = next {
-                let page = reader.page(zone, from).await?;
+                let page = reader.page(zone, from, selection.path()).await?;
                 let top = reserved_path(top.get_or_insert(page.top), zone.zone());
                 for entry in page.entries.iter().filter(|entry| selection.has(entry) && matches(entry)) {
                     (list.count, list.bytes) = (list.count + 1, list.bytes.saturating_add(entry.size));
@@ -138,7 +138,7 @@ impl Deployment {
         // A page from behind the last entry costs the leader nothing.
         let end = TrashCursor { time: farshore_types::LogTime(u64::MAX), ..TrashCursor::default() };
         for zone in &zones {
-            while zone.trash_page(end).await?.is_emptying {
+            while zone.trash_page(end, b"").await?.is_emptying {
                 wait.pause("the cluster is still removing its entries", POLL_EVERY).await?;
             }
         }
@@ -185,8 +185,8 @@ impl Deployment {
         Ok(VolumeRecord::try_from(self.call_primary(&AdminCall::Volume).await?)?.trash_days)
     }
 
-    async fn trash_page(&self, from: TrashCursor) -> Result<TrashPage, Error> {
-        Ok(self.call_primary(&AdminCall::Trash { from }).await?.try_into()?)
+    async fn trash_page(&self, from: TrashCursor, path: &[u8]) -> Result<TrashPage, Error> {
+        Ok(self.call_primary(&AdminCall::Trash { from, path: path.to_vec() }).await?.try_into()?)
     }
 }
 

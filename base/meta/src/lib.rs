@@ -52,6 +52,7 @@ mod snapshots;
 mod sources;
 mod subtree;
 mod trash;
+mod trash_search;
 mod txn;
 mod undo;
 mod unnamed;
@@ -122,7 +123,8 @@ pub use snapshots::{due_snapshot, expired_snapshot, snapshot_before, snapshot_ca
 pub use sources::{first_with_sources, sources};
 pub use subtree::{covering_directory, covering_directory_of_entry, deciding_directory, directories_above, directories_below};
 pub use trash::{
-    MAX_EVICTED, TRASH_PAGE, TrashWithin, expired_trash, path_before_removal, removed_from, trash_page, trash_within,
+    MAX_EVICTED, TRASH_PAGE, TrashWithin, expired_trash, path_before_removal, removed_from, trash_page, trash_page_at,
+    trash_within,
 };
 pub use undo::{MAX_TRIM, changed_rows, lowest_reachable, reachable_until, trim_undo};
 pub use unnamed::awaits_its_creator;

@@ -97,7 +97,19 @@ pub fn expired_trash(kv: &dyn KvRead, now: LogTime) -> Result<Option<LogTime>, S
 
 /// The removed inodes among at most `limit` rows of the queue, from `from` on (inclusive). A larger limit is cut to [`TRASH_PAGE`].
 pub fn trash_page(kv: &dyn KvRead, from: TrashCursor, limit: usize) -> Result<TrashPage, StorageError> {
-    let (queued, next) = queue_page(kv, from, limit.min(TRASH_PAGE))?;
+    trash_page_at(kv, b"", from, limit)
+}
+
+/// As [`trash_page`], but it may leave out what was removed neither at or below `path`, nor as a directory above it.
+pub fn trash_page_at(kv: &dyn KvRead, path: &[u8], from: TrashCursor, limit: usize) -> Result<TrashPage, StorageError> {
+    let limit = limit.min(TRASH_PAGE);
+    let (queued, next) = match crate::trash_search::queued_at(kv, path)? {
+        Some(all) => {
+            let mut later = all.into_iter().skip_while(|it| (it.time, it.ino) < (from.time, from.ino));
+            (later.by_ref().take(limit).collect(), later.next())
+        }
+        None => queue_page(kv, from, limit)?,
+    };
     let is_emptying = kv.bytes(&key::job(JobId::EmptyTrash))?.is_some();
     let mut entries = Vec::new();
     for TrashCursor { time, ino } in queued {

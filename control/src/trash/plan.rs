@@ -74,6 +74,10 @@ impl Selection {
         Ok(Selection { path, since: LogTime(filter.since_us) })
     }
 
+    pub fn path(&self) -> &[u8] {
+        &self.path
+    }
+
     /// Where the listing of the trash begins.
     pub fn first(&self) -> TrashCursor {
         TrashCursor { time: self.since, ino: Ino(0) }

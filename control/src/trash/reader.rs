@@ -5,22 +5,32 @@
 use crate::zones::paths::{BeforeRemoval, Cluster, PathNames, is_unnamed};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
+use farshore_types::name::is_at_or_below;
 use farshore_types::trash::{RemovedLink, TrashCursor, TrashEntry, TrashPage};
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::AdminCall;
 
 pub(crate) struct TrashReader {
     has_zones: bool,
+    reads_all: bool,
     names: PathNames<BeforeRemoval<Cluster>>,
 }
 
 impl TrashReader {
     pub fn new(zones: &[Deployment]) -> TrashReader {
-        TrashReader { has_zones: zones.len() > 1, names: PathNames::asking(BeforeRemoval(Cluster::new(&zones[0], None))) }
+        TrashReader {
+            has_zones: zones.len() > 1,
+            reads_all: false,
+            names: PathNames::asking(BeforeRemoval(Cluster::new(&zones[0], None))),
+        }
     }
 
-    pub async fn page(&mut self, zone: &Deployment, from: TrashCursor) -> Result<TrashPage, Error> {
-        let mut page = zone.trash_page(from).await?;
+    /// A page that has at least the entries at, below and above `path`.
+    pub async fn page(&mut self, zone: &Deployment, from: TrashCursor, path: &[u8]) -> Result<TrashPage, Error> {
+        let mut page = zone.trash_page(from, if self.reads_all { b"" } else { path }).await?;
+        // The leader has not narrowed this page, and its search would fail for each later one too.
+        let is_unrelated = |other: &Vec<u8>| !is_at_or_below(other, path) && !is_at_or_below(path, other);
+        self.reads_all |= page.entries.iter().filter_map(|entry| entry.path.as_ref()).any(is_unrelated);
         for entry in &mut page.entries {
             self.complete(zone.zone(), entry).await?;
         }

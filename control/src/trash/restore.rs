@@ -104,7 +104,7 @@ impl Deployment {
         for zone in &zones {
             let mut next = Some(selection.first());
             while let Some(from) = next {
-                let page = reader.page(zone, from).await?;
+                let page = reader.page(zone, from, selection.path()).await?;
                 let directories =
                     page.entries.into_iter().filter(|entry| entry.kind == NodeKind::Directory && selection.has(entry));
                 found.extend(directories.filter_map(|entry| Some((entry.ino, entry.path?))));
@@ -236,7 +236,8 @@ impl Candidates {
         let linked: BTreeSet<Ino> = self.links.iter().map(|link| link.entry.ino).collect();
         let mut next = Some(selection.first());
         while let Some(from) = next {
-            let page = reader.page(zone, from).await?;
+            // The inode of a link may have lost its last name anywhere.
+            let page = reader.page(zone, from, if linked.is_empty() { selection.path() } else { b"" }).await?;
             self.linked.extend(page.entries.iter().filter(|entry| linked.contains(&entry.ino)).map(|it| (it.ino, it.clone())));
             self.entries.extend(page.entries.into_iter().filter(|entry| selection.may_need(entry)));
             self.check_size()?;

@@ -12,8 +12,8 @@ use farshore_wire::admin::AdminAnswer;
 const ORPHANS_PAGE: usize = 1024;
 
 impl Admin<'_> {
-    pub(super) fn trash(&self, from: TrashCursor) -> Result<AdminAnswer, Failure> {
-        Ok(AdminAnswer::Trash(self.state.read(|kv| farshore_meta::trash_page(kv, from, farshore_meta::TRASH_PAGE))?))
+    pub(super) fn trash(&self, from: TrashCursor, path: &[u8]) -> Result<AdminAnswer, Failure> {
+        Ok(AdminAnswer::Trash(self.state.read(|kv| farshore_meta::trash_page_at(kv, path, from, farshore_meta::TRASH_PAGE))?))
     }
 
     pub(super) async fn set_trash_days(&self, days: u32) -> Result<AdminAnswer, Failure> {

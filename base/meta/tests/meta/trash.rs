@@ -2,6 +2,7 @@
 
 mod links;
 mod model;
+mod search;
 
 use crate::support::*;
 use farshore_meta::kv::{Memory, Space, Store};

@@ -25,7 +25,7 @@ const CRATES: [(&str, Floors); 4] = [
         &[
             "change cut digest fail field header inode key kv move_rows packed plant row skips slice_index txn undo unnamed",
             "access admit anchors clones crowded former_buckets holes jobs journals locks moves packs parts paths query quotas reach \
-             region_rows removed_links reserved settings snapshot_parts snapshots sources subtree trash waiting xattrs zones",
+             region_rows removed_links reserved settings snapshot_parts snapshots sources subtree trash trash_search waiting xattrs zones",
             "apply",
             "dump earlier export recount retrace rewind",
         ],

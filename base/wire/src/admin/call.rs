@@ -215,9 +215,11 @@ pub enum AdminCall {
     },
     /// Lists the tokens that this cluster has.
     Tokens,
-    /// Returns a page of the trash.
+    /// Returns a page of the trash. It may leave out what has nothing to do with `path`.
     Trash {
         from: TrashCursor,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        path: Vec<u8>,
     },
     /// Sets `trash_days`, at the primary; repeating it is no error.
     TrashDays {
