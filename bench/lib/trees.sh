@@ -72,7 +72,6 @@ measure_trees() {
   for round in $(seq "$rounds"); do
     # Each round has a new deployment, so that only its own tree is copied.
     start_with_far_bucket
-    farshore config --packing on >&2
     [ -n "$(no_juicefs)" ] || start_juicefs always
     for load in untar_tree read_tree remove_tree clone_project compile_project; do
       say "$load, round $round"

@@ -30,20 +30,21 @@ pub async fn set_trash_days(tree: &TreeCopy<'_>, target: &Deployment) -> Result<
     Ok(old > 0)
 }
 
-/// Switches packing on if the backup has it on, unless the topology declares its own. A refusal does not stop the restore.
+/// Sets packing as the backup has it, unless the topology declares its own. A refusal does not stop the restore.
 #[boxed]
 pub async fn set_packing(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), Error> {
-    if !tree.store.read(ZoneId::FIRST, farshore_meta::settings)?.packing
-        || target.topology.packing(&target.volume(None)?.name).is_some()
-    {
+    let packing = tree.store.read(ZoneId::FIRST, farshore_meta::settings)?.packing;
+    if target.topology.packing(&target.volume(None)?.name).is_some() {
         return Ok(());
     }
     let switch = async {
-        let Some(change) = target.plan_packing(None, true).await? else { return Ok(()) };
+        let Some(change) = target.plan_packing(None, packing).await? else { return Ok(()) };
         target.set_packing(&change).await
     };
     if let Err(error) = switch.await {
-        tree.context.note(&format!("the backup has packing on, which `farshore config --packing on` must set: {}", error.what));
+        let state = if packing { "on" } else { "off" };
+        tree.context
+            .note(&format!("the backup has packing {state}, which `farshore config --packing {state}` must set: {}", error.what));
     }
     Ok(())
 }

@@ -77,7 +77,8 @@ async fn bootstrap_volume(deployment: &Deployment, record: &mut Record, regions:
     let is_new = begins(&volume.initial_primary) && !topology.clusters().any(|region| is_founded(&region.name));
     if is_new {
         format(deployment, volume, &volume_record).await?;
-        if topology.packing(&volume.name) == Some(true) {
+        // A node cannot cut one file out of an encrypted pack.
+        if topology.packing(&volume.name).unwrap_or(volume.encryption.is_none()) {
             begin_packing(deployment, volume).await?;
         }
     }

@@ -62,7 +62,7 @@ impl Storage {
     }
 
     /// The same with the kind and the place of the bucket's credentials. `host` has the node and the console's address of a deployment that
-    /// other machines reach, which also gets a backup and an audit log, and packs small files.
+    /// other machines reach, which also gets a backup and an audit log.
     #[doc(hidden)]
     pub fn topology_with(
         &self,
@@ -83,9 +83,7 @@ impl Storage {
             node.extend(spec.advertise.iter().map(|address| ("advertise", address)));
             node.extend(spec.metrics.map(|address| ("metrics", address.to_string())));
             console = format!("console = {{ listen = \"{address}\" }}\n");
-            settings = format!(
-                "backup = {{ every = \"1h\", keep = \"7d\", to = [{region:?}] }}\naudit = {{ keep = \"30d\" }}\npacking = true\n"
-            );
+            settings = format!("backup = {{ every = \"1h\", keep = \"7d\", to = [{region:?}] }}\naudit = {{ keep = \"30d\" }}\n");
         }
         let [region_key, volume_key] = [region, volume].map(toml_edit::Key::new);
         let text = format!(

@@ -94,7 +94,7 @@ impl Deployment {
         let specs: Vec<_> = HOSTS.into_iter().filter(|(name, ..)| !["va4", "ap1"].contains(name)).collect();
         let hosts = Hosts::start(&specs, LineSpec::default());
         specs.iter().for_each(|(name, ..)| hosts.install(name, &old_program));
-        let first_steps = readme().replace("packing = true\n", "").replace("--background", "--background --no-bgjob");
+        let first_steps = readme().replace("--background", "--background --no-bgjob");
         hosts.run("office", &(buckets(&hosts) + &first_steps));
         hosts.run("office", "cp app.token ../branch");
         start_workers(&hosts);

@@ -82,7 +82,7 @@ pub fn topology(features: &Features, outside: &Path) -> String {
     text += if has(Feature::Compression) { "compression = \"zstd\"\n" } else { "compression = \"none\"\n" };
     text += "scrub = { every = \"20s\", bandwidth = \"1MiB/s\" }\n";
     text += &when(Feature::Zones, "zones = 3");
-    text += &when(Feature::Packing, "packing = true");
+    text += &format!("packing = {}\n", has(Feature::Packing));
     text += &when(Feature::Encryption, &format!("encryption = {{ key = {{ file = {key:?} }} }}"));
     text += &when(Feature::Backups, r#"backup = { every = "20s", keep = "1d", to = ["us-east", "eu-west"] }"#);
     text += &when(Feature::Audit, r#"audit = { keep = "1d", limit = "64MiB", reads = true }"#);
