@@ -55,7 +55,7 @@ fn main() -> ExitCode {
 
 fn start(command: Command) -> Done {
     let service = is_service(&command);
-    if (service && matches!(command, Command::Node(_))) || matches!(command, Command::Sync(_)) {
+    if (service && matches!(command, Command::Node(_))) || matches!(command, Command::Sync(_) | Command::Mount(_)) {
         refuse_huge_pages();
     }
     // A mount has finished its work when its command returns, so the process does not wait for its threads. Its cache may lie on a disk that hangs.
@@ -101,8 +101,8 @@ fn runtime(command: &Command) -> std::io::Result<tokio::runtime::Runtime> {
 }
 
 /// Keeps Linux from giving this process transparent huge pages, as Redis does. gRPC reserves the length that a message claims. With huge pages
-/// its first byte takes 2 MiB of memory, and callers without a valid token could take gigabytes (law 27). In a sync, each thread for blocking
-/// calls would take several such pages.
+/// its first byte takes 2 MiB of memory, and callers without a valid token could take gigabytes (law 27). In a sync or a mount, each thread for
+/// blocking calls would take several such pages.
 fn refuse_huge_pages() {
     // SAFETY: the call takes only numbers. It fails only on a kernel that has no such pages.
     unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1_u64, 0_u64, 0_u64, 0_u64) };
