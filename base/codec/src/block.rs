@@ -117,14 +117,11 @@ impl Codec {
             let key = self.key()?.map(|key| key.foreign.as_ref().ok_or(CodecError::NoKey)).transpose()?;
             return crate::foreign::decode(encoding, key, block.size, stored);
         }
-        let length = stored.len() as u32;
-        if length == block.size && !self.is_encrypted() {
+        if stored.len() == block.size as usize && !self.is_encrypted() {
             return Ok(stored.clone());
         }
-        let trailer = Frames::trailer(&block, length, self.is_encrypted()).ok_or(CodecError::Changed)?;
-        let (body, trailer) = stored.split_at(trailer.start as usize);
-        let frames = Frames::parse(block, (length, crc32c), self.is_encrypted(), trailer).ok_or(CodecError::Changed)?;
-        self.decode_range(&frames, &(0..block.size), body)
+        let (frames, trailer) = Frames::of_object(block, crc32c, self.is_encrypted(), stored).ok_or(CodecError::Changed)?;
+        self.decode_range(&frames, &(0..block.size), &stored[..trailer.start as usize])
     }
 
     /// Some bytes of a block. `stored` are the frames that they [touch](Frames::touched).

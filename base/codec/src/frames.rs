@@ -67,6 +67,12 @@ impl Frames {
         (fits && crc32c::crc32c_append(sum, trailer) == crc32c).then_some(Frames { block, method, salt, ends })
     }
 
+    /// As [`Frames::parse`] for a whole object. Also returns where its trailer is.
+    pub(crate) fn of_object(block: BlockKey, crc32c: u32, is_encrypted: bool, stored: &[u8]) -> Option<(Frames, Range<u32>)> {
+        let trailer = Frames::trailer(&block, stored.len() as u32, is_encrypted)?;
+        Some((Frames::parse(block, (trailer.end, crc32c), is_encrypted, &stored[trailer.start as usize..])?, trailer))
+    }
+
     /// Records that the next frame ends with `stored`, which has all frames so far.
     pub(crate) fn push(&mut self, stored: &[u8]) {
         let (start, sum) = self.before(self.ends.len() as u32);

@@ -23,3 +23,4 @@ pub use cipher::{Cipher, SALT_BYTES, Salt, TAG_BYTES};
 pub use frames::{FRAME_BYTES, Frames, MAGIC, MAX_STORED_BYTES, is_whole};
 pub use key::VolumeKey;
 pub use key_file::{KeyError, KeyFile, PASSPHRASE_VARIABLES};
+pub use pieces::joined;

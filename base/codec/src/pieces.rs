@@ -23,10 +23,7 @@ impl Codec {
         if !self.is_encrypted() {
             return Ok(joined(&self.decode(block, crc32c, stored)?, pieces.iter().cloned()));
         }
-        let length = stored.len() as u32;
-        let trailer = Frames::trailer(&block, length, true).ok_or(CodecError::Changed)?;
-        let frames =
-            Frames::parse(block, (length, crc32c), true, &stored[trailer.start as usize..]).ok_or(CodecError::Changed)?;
+        let (frames, trailer) = Frames::of_object(block, crc32c, true, stored).ok_or(CodecError::Changed)?;
         Ok(joined(stored, pieces.iter().map(|piece| frames.place(&Frames::touched(piece))).chain([trailer])))
     }
 
@@ -53,6 +50,7 @@ impl Codec {
     }
 }
 
-fn joined(bytes: &[u8], places: impl Iterator<Item = Range<u32>>) -> Bytes {
+/// These places of the bytes, one after the other.
+pub fn joined(bytes: &[u8], places: impl Iterator<Item = Range<u32>>) -> Bytes {
     Vec::from_iter(places.map(|place| &bytes[place.start as usize..place.end as usize])).concat().into()
 }

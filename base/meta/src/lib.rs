@@ -106,7 +106,7 @@ pub use query::{
 };
 pub use quotas::shares::{Statements, counts_usage, news_from_elsewhere, statements, tally};
 pub use quotas::{Miscount, QuotaRecord, Quotas, miscounts, quota_directories, quotas, quotas_count_orphans, tightest_quota};
-pub use reach::{WHOLE_SLICE, reached_bytes};
+pub use reach::{WHOLE_SLICE, may_uncover, reached_bytes};
 pub use recount::loans::{BorrowedPage, borrowed_slices};
 pub use recount::{MAX_FAULTS, recount, recount_within};
 #[cfg(feature = "test-support")]

@@ -3,9 +3,10 @@
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::{KvRead, StorageError};
+use crate::moves::{Mark, Row};
 use crate::row::{Dentry, decode};
 use crate::txn::SharedRead;
-use farshore_types::{Attr, Ino, NodeKind};
+use farshore_types::{Attr, Ino, InodeFlags, NodeKind};
 
 /// The directory whose promise covers an open of the inode: the inode itself if it is a directory, else the parent of its only name.
 /// `None` for an inode with no name or several, since such an inode may change without any change in one given directory.
@@ -18,18 +19,27 @@ fn decided_by(ino: Ino, inode: &Inode) -> Option<Ino> {
 }
 
 /// The directory under whose promise a client may keep what it has read of an inode. Beyond [`deciding_directory`], that leaves out what
-/// changes without waiting for a recall: an inode with a journal's lease, in force or not, the trash, and the list of snapshots.
+/// changes without waiting for a recall: an inode with a journal's lease, in force or not, the trash, the list of snapshots, and
+/// what lies in another zone or is frozen for its way there.
 pub fn covering_directory(kv: &dyn KvRead, ino: Ino) -> Result<Option<Ino>, StorageError> {
     let Some(inode) = kv.row::<Inode>(&key::inode(ino))? else { return Ok(None) };
     let is_left_out = inode.is_removed()
         || inode.is_trash_directory()
+        || inode.flags.has_any(InodeFlags::JUNCTION)
         || kv.bytes(&key::journal_lease(ino))?.is_some()
-        || (inode.is_directory() && crate::reserved::name_of(&kv, inode.parent, ino)?.is_some());
-    Ok(decided_by(ino, &inode).filter(|_| !is_left_out))
+        || (inode.is_directory()
+            && !inode.flags.has_any(InodeFlags::TOP)
+            && crate::reserved::name_of(&kv, inode.parent, ino)?.is_some());
+    let Some(directory) = decided_by(ino, &inode).filter(|_| !is_left_out) else { return Ok(None) };
+    Ok((kv.row(&Row::Mark.of(directory.0))? != Some(Mark::Frozen)).then_some(directory))
 }
 
-/// The same for an inode that was found in `directory`, which covers itself. It does not read a file's inode again.
+/// The same for an inode that was found in `directory`, which covers itself. It does not read a file's inode again. A junction only says
+/// that its top must be asked, so it belongs to its name.
 pub fn covering_directory_of_entry(kv: &dyn KvRead, directory: Ino, found: &Attr) -> Result<Option<Ino>, StorageError> {
+    if found.flags.has_any(InodeFlags::JUNCTION) {
+        return Ok(Some(directory));
+    }
     if found.kind == NodeKind::Directory {
         return covering_directory(kv, found.ino);
     }

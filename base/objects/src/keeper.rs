@@ -51,10 +51,11 @@ pub enum Operation {
         after: Option<String>,
         limit: usize,
     },
-    /// Asks for all that the token may read of a block which is [`BucketError::Withheld`]. That must include the `needed` bytes. `crc32c` is
-    /// the checksum that metadata has for the object.
+    /// Asks for all that the token may read in a `window` of a block which is [`BucketError::Withheld`]. That must include the `needed` bytes.
+    /// `object` has the length and the checksum that metadata has for the object.
     Pieces {
-        crc32c: u32,
+        object: (u32, u32),
+        window: Range<u32>,
         needed: Vec<Range<u32>>,
     },
 }

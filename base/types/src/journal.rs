@@ -166,6 +166,21 @@ impl Op {
         }
     }
 
+    /// The directories in which the operation may add a name that leads elsewhere: that of a directory, a symbolic link or a hard link.
+    #[doc(hidden)]
+    pub fn passages(&self) -> [Option<Ino>; 2] {
+        match *self {
+            Op::Make { parent, ref node, .. } | Op::MakeAs { parent, ref node, .. } => {
+                [matches!(node, NewNode::Directory | NewNode::Symlink { .. }).then_some(parent), None]
+            }
+            Op::Rename { parent, new_parent, mode, .. } => [Some(new_parent), (mode == RenameMode::Exchange).then_some(parent)],
+            Op::Link { new_parent: parent, .. } | Op::CloneTree(crate::CloneAction::Finish { parent, .. }) => {
+                [Some(parent), None]
+            }
+            _ => [None, None],
+        }
+    }
+
     /// The names that the operation changes, each with its directory.
     pub fn names(&self) -> Vec<(Ino, &[u8])> {
         match self {

@@ -95,6 +95,6 @@ pub use token::{Access, Grant, Token, TokenId};
 pub use version::{
     FIRST_VERSION, MACHINE_VERSION, PREVIOUS_VERSION, READERS_LOCK_SINCE, SET_TIME_SINCE, WHOLE_SEARCH_SINCE, changes_of,
 };
-pub use visible::{Span, is_wasteful, visible_spans};
+pub use visible::{Span, Uncovered, is_wasteful, visible_spans};
 pub use volume::{BucketIdentity, Compression, FormerBucket, RegionChange, RegionRecord, RegionState, VolumeRecord};
 pub use xattr::{Xattr, XattrMode};

@@ -2,6 +2,7 @@
 
 use crate::{ChunkRange, ExtentView, SliceId};
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// A chunk is wasteful once its hidden bytes exceed `1 / HIDDEN_SHARE` of its visible ones.
 const HIDDEN_SHARE: u64 = 4;
@@ -16,21 +17,53 @@ pub struct Span {
     pub offset: u32,
 }
 
+/// The parts of a range that nothing has covered yet, by their starts and ends.
+#[derive(Debug)]
+pub struct Uncovered(BTreeMap<u32, u32>);
+
+impl Uncovered {
+    pub fn new(bytes: Range<u32>) -> Uncovered {
+        Uncovered(BTreeMap::from_iter((!bytes.is_empty()).then_some((bytes.start, bytes.end))))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The parts that have some of these bytes, the last one first.
+    pub fn meeting(&self, bytes: &Range<u32>) -> impl Iterator<Item = Range<u32>> {
+        self.0.range(..bytes.end).rev().map(|(start, end)| *start..*end).take_while(|part| part.end > bytes.start)
+    }
+
+    /// Covers these bytes, and returns those of them that were uncovered.
+    pub fn cover(&mut self, bytes: Range<u32>) -> Vec<Range<u32>> {
+        let mut met = Vec::from_iter(self.meeting(&bytes));
+        for part in &mut met {
+            let (low, high) = (part.start.max(bytes.start), part.end.min(bytes.end));
+            self.0.remove(&part.start);
+            self.0.extend([(part.start, low), (high, part.end)].into_iter().filter(|(start, end)| start < end));
+            *part = low..high;
+        }
+        met
+    }
+}
+
+impl Span {
+    /// The bytes of the extent's slice that it shows.
+    pub fn in_slice(&self) -> Range<u32> {
+        self.offset..self.offset.saturating_add(self.range.length)
+    }
+}
+
 /// The bytes that each extent shows, also a hole, in the order of their positions. Bytes that no extent covers have no span.
 pub fn visible_spans(views: &[ExtentView]) -> Vec<Span> {
-    // The start and the end of each range that no later extent covers.
-    let mut uncovered = BTreeMap::from([(0, u32::MAX)]);
-    let mut spans = Vec::new();
+    let (mut uncovered, mut spans) = (Uncovered::new(0..u32::MAX), Vec::new());
     for (extent, view) in views.iter().enumerate().rev() {
         let mut offset = view.offset;
         for range in &view.ranges {
-            let met = uncovered.range(..range.end()).rev().take_while(|(_, end)| **end > range.position);
-            for (start, end) in met.map(|(start, end)| (*start, *end)).collect::<Vec<(u32, u32)>>() {
-                let (low, high) = (start.max(range.position), end.min(range.end()));
-                uncovered.remove(&start);
-                uncovered.extend([(start, low), (high, end)].into_iter().filter(|(start, end)| start < end));
-                let shown = ChunkRange { position: low, length: high - low };
-                spans.push(Span { range: shown, extent, offset: offset.saturating_add(low - range.position) });
+            for Range { start, end } in uncovered.cover(range.position..range.end()) {
+                let shown = ChunkRange { position: start, length: end - start };
+                spans.push(Span { range: shown, extent, offset: offset.saturating_add(start - range.position) });
             }
             offset = offset.saturating_add(range.length);
         }

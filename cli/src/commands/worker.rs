@@ -137,7 +137,7 @@ pub async fn run(args: Args) -> Done {
         std::future::pending::<()>().await
     };
     tokio::select! {
-        done = Worker::run(config, options, stopped) => {
+        done = Worker::serve(config, options, stopped) => {
             done.map_err(|error| CliError::failed(error.to_string(), "see `farshore status`"))?;
         }
         () = signal => {}

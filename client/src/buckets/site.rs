@@ -170,15 +170,16 @@ impl Site {
         }
     }
 
-    /// All that the token may read of a block, from a node: where the pieces lie, and their bytes. They include the `needed` ones.
+    /// All that the token may read in a window of a block, from a node: where the pieces lie, and their bytes. They include the `needed` ones.
     pub async fn get_pieces(
         &self,
         keeper: &dyn Keeper,
-        block: &BlockRef,
+        (block, window): &(BlockRef, Range<u32>),
         needed: &[Range<u32>],
     ) -> Result<(Vec<Range<u32>>, Bytes), SiteError> {
         let (bucket, object) = (self.bucket.url().to_owned(), object_name(&self.volume, &block.key));
-        let operation = Operation::Pieces { crc32c: block.crc32c, needed: needed.to_vec() };
+        let operation =
+            Operation::Pieces { object: (block.stored_length, block.crc32c), window: window.clone(), needed: needed.to_vec() };
         let call = Call { bucket, object, operation, wants_signature: false, ground: None };
         self.counters.bucket_get();
         match keeper.ask(call, Bytes::new()).await.map_err(SiteError::Failed)? {

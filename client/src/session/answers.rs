@@ -45,7 +45,11 @@ impl Driver {
                 self.take_promised(promised);
                 None
             }
-            // Leases go to workers, which have their own streams. A second welcome and a renewal's answer carry nothing new.
+            Recv::Renewed(answer) if self.is_first() => {
+                self.config.reports.renewed(answer);
+                None
+            }
+            // Leases go to workers, which have their own streams. A second welcome and another zone's answer carry nothing new.
             Recv::Welcome(_) | Recv::Renewed(_) | Recv::Leases(_) | Recv::Revoked(_) | Recv::Drain(_) => None,
             Recv::Position(_) | Recv::Alive(_) => None,
         }
@@ -134,7 +138,7 @@ impl Driver {
             if let Some(file) = waiter.query.subject().filter(|_| !answer.quota.is_empty()) {
                 self.shared.common.quotas.locked().limits(file, &answer.quota);
             }
-            if let Some(ticket) = waiter.options.ticket {
+            if let Some((_, ticket)) = waiter.options.ticket.filter(|(zone, _)| *zone == self.shared.zone) {
                 self.shared.promises.keep((&waiter.query, ticket), (&result, &answer), &self.grant, &*self.observer);
             }
             let _ = waiter

@@ -130,7 +130,7 @@ impl Driver {
         }
         self.expired = false;
         self.shared.contact.begin(link.lease(), boot_us());
-        self.gets_promises = welcome.gives_promises && self.is_first() && welcome.zones.is_empty();
+        self.gets_promises = welcome.gives_promises;
         self.begin_promises();
         // The hello has said what is open, which may include a file that was closed, and opened again under a promise.
         self.asked.retain(|_, waiter| !matches!(waiter.query, Query::Close { ino } if self.shared.common.opens().tell(ino)));

@@ -133,7 +133,8 @@ pub(crate) struct OpWaiter {
 pub(crate) struct QueryOptions {
     /// A mirror answers such a lookup only when it has caught up, also if the name exists (law 34).
     pub barrier: bool,
-    pub ticket: Option<promises::Ticket>,
+    /// It counts only in its zone, which the query may have to leave.
+    pub ticket: Option<(ZoneId, promises::Ticket)>,
     /// The answer may lack what other clients keep back.
     pub is_guess: bool,
     /// The client has held the inode open in another zone.
@@ -145,7 +146,7 @@ pub(crate) struct QueryOptions {
 impl QueryOptions {
     fn caching(self) -> i32 {
         let unkept = if self.is_guess { Caching::Guess } else { Caching::None };
-        self.ticket.map_or(unkept, |ticket| ticket.caching).into()
+        self.ticket.map_or(unkept, |(_, ticket)| ticket.caching).into()
     }
 }
 

@@ -2,12 +2,14 @@
 
 use super::driver::{Driver, OUTBOX_MAX};
 use super::link::frame;
-use super::promises::{Answer, Due, Holder, Look, Ticket};
+use super::promises::{Answer, DEFAULT_METADATA_CACHE, Due, Holder, Look, Ticket};
 use super::{Observer, OpError, QueryAnswer, QueryOptions, Session, Shared};
+use farshore_types::zone::ZoneId;
 use farshore_types::{ErrorKind, Grant, Ino, Locked, LogIndex, Query, QueryReply};
 use farshore_wire::v1::{self, client_frame::Frame as Send};
 use farshore_wire::{boot_us, decode};
-use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -15,9 +17,24 @@ use tokio::time::Instant;
 /// How long a query waits for a promise that is on its way, before it goes to the cluster after all.
 const PATIENCE: Duration = Duration::from_millis(250);
 
-#[derive(Debug, Default)]
+/// The memory that the holders of all zones share.
+#[derive(Debug)]
+pub(super) struct Memory {
+    /// In files.
+    capacity: AtomicUsize,
+    used_bytes: AtomicUsize,
+}
+
+impl Default for Memory {
+    fn default() -> Memory {
+        Memory { capacity: DEFAULT_METADATA_CACHE.into(), used_bytes: AtomicUsize::new(0) }
+    }
+}
+
+#[derive(Debug)]
 pub(super) struct Promises {
     holder: Mutex<Holder>,
+    memory: Arc<Memory>,
     /// Wakes the driver.
     pub news: Notify,
     /// Wakes the queries that wait for the answer to a request.
@@ -25,9 +42,23 @@ pub(super) struct Promises {
 }
 
 impl Promises {
+    pub fn new(memory: Arc<Memory>) -> Promises {
+        Promises { holder: Mutex::default(), memory, news: Notify::new(), answered: Notify::new() }
+    }
+
     pub fn with<T>(&self, work: impl FnOnce(&mut Holder, u64) -> T) -> T {
-        let mut holder = self.holder.locked();
+        let (mut holder, Memory { capacity, used_bytes }) = (self.holder.locked(), &*self.memory);
+        let before = holder.bytes();
+        holder.set_bytes_elsewhere(used_bytes.load(Ordering::Relaxed) - before);
+        if let files = capacity.load(Ordering::Relaxed)
+            && files != holder.capacity()
+        {
+            holder.set_capacity(files);
+        }
         let result = work(&mut holder, boot_us());
+        if holder.bytes() != before {
+            used_bytes.fetch_add(holder.bytes().wrapping_sub(before), Ordering::Relaxed);
+        }
         if holder.take_news() {
             self.news.notify_one();
         }
@@ -56,19 +87,27 @@ impl Session {
     /// The answer to a query, if a promise gives it at once or after a renewal or a listing. It reflects every change that was acknowledged
     /// before the call. An open must have been counted.
     pub(crate) async fn promised(&self, query: &Query) -> Option<QueryAnswer> {
-        let (promises, deadline) = (&self.first().promises, Instant::now() + PATIENCE);
+        self.promised_in(self.zone_of_query(query), query).await
+    }
+
+    /// The same by the promises of this zone, whatever inode the query names.
+    pub(crate) async fn promised_in(&self, zone: ZoneId, query: &Query) -> Option<QueryAnswer> {
+        let shared = &self.router.opened(zone)?.shared;
+        let (promises, deadline) = (&shared.promises, Instant::now() + PATIENCE);
         let mut may_list = true;
         loop {
             let answered = promises.answered.notified();
             match promises.with(|holder, now_us| holder.look(query, now_us)) {
                 Look::Found(result, index) => return Some(result.map(|reply| (reply, index)).map_err(OpError::Refused)),
                 // A region answers sooner than the primary.
-                Look::Soon if self.first().reads_in_region() => return None,
+                Look::Soon if shared.reads_in_region() => return None,
                 Look::Soon => tokio::time::timeout_at(deadline, answered).await.ok()?,
                 Look::Ask if std::mem::take(&mut may_list) => {
                     let (page, ticket) = promises.with(|holder, now_us| holder.list_ahead(query, now_us))?;
-                    if let Err(OpError::Unknown) =
-                        Box::pin(self.query_in(page, QueryOptions { ticket: Some(ticket), ..QueryOptions::default() })).await
+                    if let Err(OpError::Unknown) = Box::pin(
+                        self.query_in(page, QueryOptions { ticket: Some((shared.zone, ticket)), ..QueryOptions::default() }),
+                    )
+                    .await
                     {
                         // The call has used up its time.
                         return Some(Err(OpError::Unknown));
@@ -81,7 +120,8 @@ impl Session {
 
     /// Asks the cluster, and keeps what promises cover of the answer. `barrier` is as in [`QueryOptions`].
     pub(crate) async fn query_and_keep(&self, query: Query, barrier: bool) -> QueryAnswer {
-        let ticket = self.first().promises.with(|holder, _| holder.ticket(&query));
+        let shared = self.router.opened(self.zone_of_query(&query)).map(|stream| &stream.shared);
+        let ticket = shared.and_then(|shared| Some((shared.zone, shared.promises.with(|holder, _| holder.ticket(&query))?)));
         self.query_in(query, QueryOptions { barrier, ticket, ..QueryOptions::default() }).await
     }
 
@@ -97,11 +137,12 @@ impl Session {
     }
 
     pub(crate) fn metadata_cache(&self) -> usize {
-        self.first().promises.with(|holder, _| holder.capacity())
+        self.common.promised.capacity.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_metadata_cache(&self, files: usize) {
-        self.first().promises.with(|holder, _| holder.set_capacity(files));
+        self.common.promised.capacity.store(files, Ordering::Relaxed);
+        self.streams().for_each(|stream| stream.shared.promises.news.notify_one());
     }
 }
 

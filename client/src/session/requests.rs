@@ -51,9 +51,13 @@ impl Driver {
                 for (directory, _) in request.op.basic().into_iter().flat_map(Op::names) {
                     self.shared.promises.with(|holder, _| holder.changing(directory));
                 }
+                for directory in request.op.basic().into_iter().flat_map(Op::passages).flatten() {
+                    self.shared.promises.with(|holder, now_us| holder.release(directory, now_us));
+                }
                 sequences.push(self.window.take(request.op, request.waiter));
             }
         }
+        self.send_for_promises();
         self.send_sequences(&sequences);
     }
 

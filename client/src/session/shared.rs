@@ -3,7 +3,7 @@
 use super::clock::ClusterClock;
 use super::contact::Contact;
 use super::opens::Opens;
-use super::promised::Promises;
+use super::promised::{Memory, Promises};
 use super::quotas::QuotaReasons;
 use super::region::Region;
 use super::takeover::Orders;
@@ -29,6 +29,7 @@ pub(super) struct Common {
     /// How many failovers the volume had at the last welcome.
     pub failovers: AtomicU32,
     pub opens: Mutex<Opens>,
+    pub promised: Arc<Memory>,
     pub clock: ClusterClock,
     /// The highest version of the volume's state machine that this client knows of.
     pub machine: AtomicU32,
@@ -68,6 +69,7 @@ impl Common {
             history: AtomicU64::new(1),
             failovers: AtomicU32::new(config.rank.failovers),
             opens: Mutex::default(),
+            promised: Arc::default(),
             clock: ClusterClock::default(),
             machine: AtomicU32::new(known.machine),
             lacking_zones: AtomicU32::new(0),
@@ -129,8 +131,8 @@ pub(super) struct Shared {
 
 impl Shared {
     pub fn new(zone: ZoneId, common: Arc<Common>, orders: Orders, region: Option<Arc<Region>>) -> Shared {
-        let (promises, closing, closed, connections, highest_index, lacks_blocks, leased_pack) = Default::default();
-        let contact = Contact::new();
+        let (closing, closed, connections, highest_index, lacks_blocks, leased_pack) = Default::default();
+        let (contact, promises) = (Contact::new(), Promises::new(common.promised.clone()));
         Shared {
             zone,
             common,

@@ -298,7 +298,7 @@ fn start_background(
         let of_worker = Arc::new(Counters::new(&config.region));
         counters.health.forward_losses_to(&of_worker.health);
         tasks.push(tokio::spawn(async move {
-            if let Err(error) = Worker::run_counted(of_worker, bandwidth, config, options, stopped).await {
+            if let Err(error) = Worker::run_counted(of_worker, (bandwidth, None), config, options, stopped).await {
                 tracing::warn!("the worker could not start, so this client copies no blocks: {error}");
             }
         }));

@@ -15,6 +15,7 @@
 #[cfg(feature = "s3")]
 mod by_service;
 mod meter;
+mod repacking;
 mod running;
 mod session;
 mod target;
@@ -30,12 +31,12 @@ use crate::counters::Counters;
 use crate::error::ConnectError;
 use farshore_macros::boxed;
 use farshore_objects::Bandwidth;
-use farshore_types::zone::ZoneId;
+use farshore_types::zone::{MAX_ZONES, ZoneId};
 use farshore_types::{ClusterId, RegionRecord, SessionInfo, VolumeRecord};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 /// Time limit of one attempt to get the volume's record. The worker then tries again.
@@ -80,13 +81,23 @@ impl Worker {
     #[boxed]
     pub async fn run(config: ClientConfig, options: WorkerOptions, shutdown: watch::Receiver<bool>) -> Result<(), WorkerError> {
         let counters = Arc::new(Counters::new(&config.region));
-        Worker::run_counted(counters, None, config, options, shutdown).await
+        Worker::run_counted(counters, (None, None), config, options, shutdown).await
+    }
+
+    /// Like [`Worker::run`], as a service. It watches the buckets for the idle clients of its region, and repacks if no mount does.
+    #[boxed]
+    pub async fn serve(config: ClientConfig, options: WorkerOptions, shutdown: watch::Receiver<bool>) -> Result<(), WorkerError> {
+        let (counters, (to_repack, zones)) = (Arc::new(Counters::new(&config.region)), mpsc::channel(MAX_ZONES.into()));
+        tokio::select! {
+            done = Worker::run_counted(counters, (None, Some(to_repack)), config.clone(), options, shutdown) => done,
+            never = repacking::run(config, zones) => match never {},
+        }
     }
 
     /// Like [`Worker::run`], with the caller's counters. Without a bandwidth in `options`, the worker shares the caller's.
     pub(crate) async fn run_counted(
         counters: Arc<Counters>,
-        shared: Option<Arc<Bandwidth>>,
+        (shared, to_repack): (Option<Arc<Bandwidth>>, Option<mpsc::Sender<ZoneId>>),
         mut config: ClientConfig,
         options: WorkerOptions,
         mut shutdown: watch::Receiver<bool>,
@@ -114,7 +125,9 @@ impl Worker {
         health::watch(&stores, &config.volume, Watched::All);
         let memory = task::CopyBudget::new(options.inflight_bytes, record.block_size);
         let bandwidth = options.bandwidth.map(|bytes| Arc::new(Bandwidth::new(bytes))).or(shared);
-        let tasks = Arc::new(task::Tasks::new(&config.volume, record, stores, memory, bandwidth));
+        let mut tasks = task::Tasks::new(&config.volume, record, stores, memory, bandwidth);
+        tasks.to_repack = to_repack;
+        let tasks = Arc::new(tasks);
         let info =
             SessionInfo { host: config.host.clone(), mount: config.mount.clone(), options: config.options.clone(), bucket: None };
         let (mut sessions, mut running) = (JoinSet::new(), BTreeMap::<ClusterId, AbortHandle>::new());

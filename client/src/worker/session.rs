@@ -114,7 +114,7 @@ impl WorkerSession {
         if let Some(record) = self.tasks.stores.record().filter(|_| !self.zone.is_first()) {
             reports.follow(&record.regions);
         }
-        reports.renewal()
+        v1::Renew { is_service: self.tasks.to_repack.is_some(), ..reports.renewal() }
     }
 }
 
@@ -154,6 +154,8 @@ async fn serve(
             received = link.inbound.next() => match received {
                 Some(Ok(message)) => match message.frame {
                     Some(Recv::Leases(leases)) => running.take(leases.leases),
+                    // If the service is busy, the leader asks again.
+                    Some(Recv::Repack(_)) => drop(session.tasks.to_repack.as_ref().map(|zones| zones.try_send(session.zone))),
                     Some(Recv::Drain(_)) => running.drain(),
                     Some(Recv::Revoked(revoked)) => running.revoke(&revoked.tasks),
                     Some(Recv::Nodes(nodes)) => {

@@ -148,6 +148,8 @@ pub(super) struct Tasks {
     pub bandwidth: Option<Arc<Bandwidth>>,
     /// Whether an operator has told the worker to take no more tasks.
     pub is_drained: AtomicBool,
+    /// In a service: gets the zones that have packs for which nobody asks.
+    pub to_repack: Option<tokio::sync::mpsc::Sender<farshore_types::zone::ZoneId>>,
     /// The regions for which the worker has the wrong bucket, and until when it asks for no tasks there.
     wrong: Mutex<BTreeMap<u32, Instant>>,
     /// The blocks that [`Tasks::look_elsewhere`] has read lately.
@@ -171,6 +173,7 @@ impl Tasks {
             memory,
             bandwidth,
             is_drained: AtomicBool::new(false),
+            to_repack: None,
             wrong: Mutex::default(),
             looked_at: Reported::default(),
         }

@@ -61,7 +61,7 @@ impl Admin<'_> {
                 Some(ino) => self.state.read(|kv| farshore_meta::is_within(kv, ino, grant.root))?,
                 // A member serves any bytes of a block.
                 None => Errand::new(self.shared_log.clone())?
-                    .claim(slice, Claim::Shown { root: grant.root })
+                    .claim(slice, Claim::Shown { root: grant.root, wanted: WHOLE_SLICE, token: None })
                     .await?
                     .contains(&WHOLE_SLICE),
             };

@@ -27,11 +27,6 @@ impl Owner {
     }
 }
 
-/// Whether a reader has found all bytes of the slice.
-pub(crate) fn has_whole(owners: &Owners) -> bool {
-    owners.values().flat_map(|owner| &owner.shown).any(|(_, bytes)| *bytes == farshore_meta::WHOLE_SLICE)
-}
-
 /// Asks for the first `limit` uses after another one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Search {
@@ -41,20 +36,13 @@ pub(crate) struct Search {
     /// Those of the page that lie outside this directory are left out.
     pub root: Ino,
     pub with_bytes: bool,
-    /// Asks only for uses that give a token for `root` further bytes of the slice, as [`farshore_meta::reached_bytes`] finds them.
-    pub is_for_reader: bool,
+    /// Asks only for uses that give a token for `root` more of these bytes of the slice, as [`farshore_meta::reached_bytes`] finds them.
+    pub for_reader: Option<Range<u32>>,
 }
 
 impl Search {
     pub fn new(blocks: impl IntoIterator<Item = BlockKey>, limit: usize) -> Search {
-        Search {
-            blocks: blocks.into_iter().collect(),
-            after: None,
-            limit,
-            root: Ino::ROOT,
-            with_bytes: false,
-            is_for_reader: false,
-        }
+        Search { blocks: blocks.into_iter().collect(), after: None, limit, root: Ino::ROOT, with_bytes: false, for_reader: None }
     }
 
     /// What this zone has, and the zones that have borrowed any of the slices from it.
@@ -63,8 +51,8 @@ impl Search {
         for &block in self.blocks.iter().filter(|block| self.after.is_none_or(|(begun, _)| begun <= **block)) {
             let after = self.after.filter(|(begun, _)| *begun == block).map(|(_, owner)| owner);
             borrowers.extend(farshore_meta::borrowers(kv, block.slice)?);
-            if self.is_for_reader {
-                for (file, bytes) in farshore_meta::reached_bytes(kv, block.slice, self.root)? {
+            if let Some(wanted) = &self.for_reader {
+                for (file, bytes) in farshore_meta::reached_bytes(kv, block.slice, self.root, wanted)? {
                     owners
                         .entry((block, file))
                         .or_insert(Owner { zone, is_removed: false, shown: vec![] })
@@ -85,6 +73,13 @@ impl Search {
             }
         }
         Ok((owners, borrowers))
+    }
+
+    /// Whether a reader has found all the bytes that it wants.
+    pub fn is_satisfied_by(&self, owners: &Owners) -> bool {
+        self.for_reader
+            .as_ref()
+            .is_some_and(|wanted| owners.values().flat_map(|owner| &owner.shown).any(|(_, bytes)| bytes == wanted))
     }
 
     /// Where the page after this one begins.

@@ -18,8 +18,9 @@ pub struct SharedLog {
     own: ClusterId,
     consensus: Arc<dyn Consensus>,
     state: State,
-    host: SharedHost,
+    pub(crate) host: SharedHost,
     pub(crate) link: Link,
+    pub(crate) shown: crate::serve::shown::ShownLately,
     /// The time of the last entry, in microseconds.
     last_time: AtomicU64,
 }
@@ -28,7 +29,7 @@ impl SharedLog {
     pub(crate) fn new(deps: &NodeDeps, link: Link) -> SharedLog {
         let (own, last_time) = (deps.config.cluster, AtomicU64::new(0));
         let (consensus, state, host) = (deps.consensus.clone(), deps.state.clone(), deps.host.clone());
-        SharedLog { own, consensus, state, host, link, last_time }
+        SharedLog { own, consensus, state, host, link, shown: Default::default(), last_time }
     }
 
     /// An entry of the present epoch. Its time goes back only if the last one is far ahead of the clock (law 6).

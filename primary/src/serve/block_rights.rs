@@ -9,7 +9,7 @@ use crate::node::Node;
 use crate::zones::claims::Claim;
 use crate::zones::errand::Errand;
 use farshore_meta::WHOLE_SLICE;
-use farshore_types::{Access, BlockKey, Grant, RegionId, SessionId, SliceId, VolumeRecord};
+use farshore_types::{Access, BlockKey, Grant, RegionId, SessionId, SliceId, TokenId, VolumeRecord};
 use futures::future::BoxFuture;
 use prost::bytes::Bytes;
 use std::ops::Range;
@@ -22,11 +22,12 @@ pub type Keeper = Arc<dyn Fn(BlockRights, Bytes, Bytes) -> BoxFuture<'static, (B
 pub struct BlockRights {
     node: Arc<Node>,
     grant: Grant,
+    token: Option<TokenId>,
 }
 
 impl BlockRights {
     pub(crate) fn of(node: Arc<Node>, caller: Principal) -> BlockRights {
-        BlockRights { node, grant: caller.grant }
+        BlockRights { node, grant: caller.grant, token: caller.token }
     }
 
     pub fn grant(&self) -> Grant {
@@ -42,22 +43,27 @@ impl BlockRights {
         volume.present().any(|it| it.id == region && it.cluster == Some(self.node.config.cluster))
     }
 
-    /// The bytes of a block that the caller may read, in order and apart from each other. A token for the whole volume reads any block, even
-    /// a dropped one. Any other reads the bytes of its files, also in the older slices from which the slice `copy` of such a file was merged.
-    /// Those bytes are widened to multiples of `unit`.
+    /// Those bytes of a block's `window` that the caller may read, in order and apart from each other. A token for the whole volume reads any
+    /// block, even a dropped one. Any other reads the bytes that its files show, also in the older slices from which the slice `copy` of such
+    /// a file was merged. Those bytes are widened to multiples of `unit`.
     pub async fn readable(
         &self,
-        block: BlockKey,
+        (block, window): (BlockKey, Range<u32>),
         (block_size, unit): (u32, u32),
         copy: Option<SliceId>,
     ) -> Result<Vec<Range<u32>>, ProposeError> {
-        let shown = || Claim::Shown { root: self.grant.root };
-        let mut bytes = if self.grant.is_confined() { self.claim(block.slice, shown()).await? } else { vec![WHOLE_SLICE] };
-        if let Some(copy) = copy.filter(|_| !bytes.contains(&WHOLE_SLICE)) {
-            let of_copy = self.claim(copy, shown()).await?;
+        let first = block.index.saturating_mul(block_size);
+        let [start, end] = [window.start, window.end].map(|at| first.saturating_add(at.min(block.size)));
+        let shown = |wanted| Claim::Shown { root: self.grant.root, wanted, token: self.token };
+        let mut bytes = vec![start..end; 1];
+        if self.grant.is_confined() {
+            bytes = self.claim(block.slice, shown(start..end)).await?;
+        }
+        if let Some(copy) = copy.filter(|_| !bytes.contains(&(start..end))) {
+            let of_copy = self.claim(copy, shown(WHOLE_SLICE)).await?;
             bytes.extend(self.claim(copy, Claim::CopiedFrom { older: block.slice, bytes: of_copy }).await?);
         }
-        Ok(in_block(bytes, block.index.saturating_mul(block_size), block.size, unit))
+        Ok(in_block(bytes, first, block.size, unit))
     }
 
     /// A worker creates any block, since its reports are trusted anyway. Other writers create those that their session may still commit.

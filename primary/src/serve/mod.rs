@@ -10,3 +10,4 @@ pub(crate) mod orphans;
 pub(crate) mod promises;
 pub(crate) mod repacks;
 pub(crate) mod reports;
+pub(crate) mod shown;

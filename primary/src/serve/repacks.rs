@@ -1,9 +1,12 @@
 //! Leases packs of which less than half is live to clients, which repack them. Only the leader's memory knows the leases. If it is lost,
 //! two clients may repack the same pack, and apply refuses the second one.
 
+use crate::machine::local::known_volume;
+use crate::machine::state::Stopped;
+use crate::node::Node;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::pack::SparsePack;
-use farshore_types::{LocalTime, Locked, LogIndex, SliceId};
+use farshore_types::{LocalTime, Locked, LogIndex, RegionId, SliceId, VolumeRecord};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
@@ -13,6 +16,8 @@ const SCAN_MAX: usize = 256;
 const QUIET_US: LocalTime = 20_000_000;
 /// How long a pack goes to no other client. This also paces the attempts at a pack that nobody can read.
 const LEASE_US: LocalTime = 300_000_000;
+/// Services are asked to repack when no client has looked for a pack for so long. A mount looks every 10 s.
+const UNASKED_US: LocalTime = 30_000_000;
 /// Most leases that are remembered. At this bound the one of the lowest pack ends.
 const LEASES_MAX: usize = 4096;
 
@@ -28,6 +33,8 @@ struct Leases {
     /// An index that is at least [`QUIET_US`] old, and the one that will follow it, with the time at which that was the newest.
     settled: LogIndex,
     settling: (LogIndex, LocalTime),
+    /// When a client has last looked for a pack, or a service was asked to.
+    asked: Option<LocalTime>,
 }
 
 impl Leases {
@@ -51,8 +58,29 @@ impl Leases {
 impl RepackLeases {
     pub fn next(&self, kv: &dyn KvRead, now: LocalTime) -> Result<Option<SparsePack>, StorageError> {
         let mut leases = self.0.locked();
+        leases.asked = Some(now);
         let page = farshore_meta::packs_to_repack(kv, leases.after, SCAN_MAX)?;
         leases.choose(&page, (farshore_meta::header(kv)?.index, now)).map_or(Ok(None), |id| farshore_meta::sparse_pack(kv, id))
+    }
+}
+
+impl Node {
+    /// Whether a service in this region is to repack. It has no key of an encrypted volume, and should be near the primary's bucket.
+    pub(crate) fn lacks_repacker(&self, region: RegionId) -> Result<bool, Stopped> {
+        let now = self.host.boot_us();
+        if now.saturating_sub(*self.repacks.0.locked().asked.get_or_insert(now)) < UNASKED_US {
+            return Ok(false);
+        }
+        let is_due = self.state.read(|kv| {
+            let is_suited = |volume: VolumeRecord| {
+                !volume.encrypted && volume.region_of(self.config.cluster).is_some_and(|own| own.id == region)
+            };
+            Ok(known_volume(kv)?.is_some_and(is_suited) && !farshore_meta::packs_to_repack(kv, None, 1)?.is_empty())
+        })?;
+        if is_due {
+            self.repacks.0.locked().asked = Some(now);
+        }
+        Ok(is_due)
     }
 }
 

@@ -12,7 +12,7 @@ use farshore_types::{BlockKey, LocalTime, RegionId, SessionId, SliceId, VolumeRe
 use farshore_wire::health::{BucketObservation, ClientTroubles, REPORT_EVERY};
 use farshore_wire::usage::{DURATION_CLASSES, OPERATIONS, OperationStats};
 use farshore_wire::v1;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Most clients whose reports are kept. Reports of further ones are ignored.
@@ -48,6 +48,7 @@ struct Report {
     /// When the report expires.
     until: LocalTime,
     region: u8,
+    is_service: bool,
     buckets: Vec<(u8, v1::BucketReport)>,
     troubles: ClientTroubles,
     /// The problem on the client's machine; empty if there is none.
@@ -61,6 +62,8 @@ struct Report {
 #[derive(Default)]
 struct Combined {
     buckets: BTreeMap<(u8, u8), BucketObservation>,
+    /// The regions with a service that all buckets answer.
+    watched: BTreeSet<u32>,
     troubles: ClientTroubles,
     /// By the same two regions, and the operation.
     operations: BTreeMap<(u8, u8, &'static str), OperationStats>,
@@ -95,8 +98,9 @@ impl Inner {
             .iter_mut()
             .for_each(|report| report.durations = report.durations.iter().take(DURATION_CLASSES).copied().collect());
         operations.shrink_to_fit();
-        let until = now + REPORT_US;
-        self.reports.insert(session, Report { connection, until, region, buckets, troubles, trouble, operations, span_ms });
+        let (until, is_service) = (now + REPORT_US, renew.is_service);
+        self.reports
+            .insert(session, Report { connection, until, region, is_service, buckets, troubles, trouble, operations, span_ms });
     }
 
     /// Shortens the life of an ended connection's report. A report from a newer connection of the client is unaffected.
@@ -118,6 +122,9 @@ impl Inner {
             for (bucket, reported) in &report.buckets {
                 add(combined.buckets.entry((*bucket, report.region)).or_default(), reported);
             }
+            let are_well =
+                !report.buckets.is_empty() && report.buckets.iter().all(|(_, bucket)| !bucket.down && bucket.failed == 0);
+            combined.watched.extend((report.is_service && are_well).then_some(u32::from(report.region)));
             for reported in &report.operations {
                 let operation = OPERATIONS.into_iter().find(|known| *known == reported.operation);
                 if let Some((bucket, operation)) = u8::try_from(reported.region).ok().zip(operation) {
@@ -156,6 +163,11 @@ impl ClientReports {
         let lost = take_lost(&mut renew);
         self.inner().take(client, renew, now);
         lost
+    }
+
+    /// Whether the idle clients of a region need not ask the buckets, because a service there does.
+    pub fn are_watched(&self, region: u32, now: LocalTime) -> bool {
+        self.inner().combined(now).watched.contains(&region)
     }
 
     /// Records that a client's connection has ended.
@@ -258,6 +270,17 @@ mod tests {
         let mut bytes = [0; 16];
         bytes[..2].copy_from_slice(&id.to_be_bytes());
         SessionId(bytes)
+    }
+
+    #[test]
+    fn only_a_connected_service_whose_buckets_answer_relieves_its_region() {
+        for (is_service, down) in [(true, false), (true, true), (false, false)] {
+            let (reports, session) = (ClientReports::default(), SessionId([1; 16]));
+            reports.take((session, 1), v1::Renew { is_service, ..renew(1, v1::BucketReport { down, ..Default::default() }) }, 0);
+            assert_eq!([0, 1].map(|region| reports.are_watched(region, 0)), [false, is_service && !down]);
+            reports.leave(session, 1, 0);
+            assert!(!reports.are_watched(1, GONE_US + 1));
+        }
     }
 
     fn renew(region: u32, bucket: v1::BucketReport) -> v1::Renew {

@@ -63,6 +63,7 @@ impl Node {
                 return crate::admin::Admin(self).answer_borrower(region, &request, &blocks).await.map(Answer::Blocks);
             }
             Call::Goal { given_up } => return self.shared_log.link.goal(given_up).await.map(Answer::Goal),
+            Call::Promises => return self.lends_promises().await.map(Answer::Whether),
             Call::Join { session, zone } => Control::Zone(ZoneChange::Join { session, zone }),
             Call::Expire { session } => Control::Expire { session },
             Call::Revoke { id } => Control::RevokeToken { id },

@@ -4,11 +4,11 @@
 use super::errand::{Done, Errand};
 use super::link::unexpected;
 use super::messages::{Answer, Request};
-use crate::replicate::owners::{Search, has_whole};
+use crate::replicate::owners::Search;
 use farshore_meta::WHOLE_SLICE;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::zone::ZoneId;
-use farshore_types::{BlockKey, Ino, Provenance, SessionId, SliceId};
+use farshore_types::{BlockKey, Ino, Provenance, SessionId, SliceId, TokenId, Uncovered};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,8 +19,9 @@ const SOURCES_MAX: usize = 16_384;
 /// Asks for bytes of a slice.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Claim {
-    /// Those that files below this directory have, as [`farshore_meta::reached_bytes`] counts them.
-    Shown { root: Ino },
+    /// Those of the `wanted` ones that files below this directory show, as [`farshore_meta::reached_bytes`] counts them, or have lately
+    /// shown to this token.
+    Shown { root: Ino, wanted: Range<u32>, token: Option<TokenId> },
     /// All, if this session may still commit the slice, and its token is one for this directory.
     Issued { session: SessionId, root: Ino },
     /// Not bytes of the slice itself, but those of an older one from which these `bytes` were copied (law 32).
@@ -39,7 +40,7 @@ impl Errand {
 
     pub(super) async fn weigh(&self, slice: SliceId, claim: Claim) -> Done<Vec<Range<u32>>> {
         match claim {
-            Claim::Shown { root } => self.shown(slice, root).await,
+            Claim::Shown { root, wanted, token } => self.shown(slice, (root, token), wanted).await,
             Claim::Issued { session, root } => {
                 let holds = |kv: &dyn KvRead| is_issued(kv, slice, session, root);
                 Ok(Vec::from_iter((self.read(holds)? || self.read_proven(holds).await?).then_some(WHOLE_SLICE)))
@@ -48,14 +49,22 @@ impl Errand {
         }
     }
 
-    async fn shown(&self, slice: SliceId, root: Ino) -> Done<Vec<Range<u32>>> {
-        let search = Search { root, is_for_reader: true, ..Search::new([BlockKey { slice, index: 0, size: 1 }], usize::MAX) };
+    async fn shown(&self, slice: SliceId, (root, token): (Ino, Option<TokenId>), wanted: Range<u32>) -> Done<Vec<Range<u32>>> {
+        let mut bytes = token.map_or(Vec::new(), |token| self.log.shown.of(token, slice, &wanted, self.log.host.boot_us()));
+        let mut lacking = Uncovered::new(wanted.clone());
+        bytes.iter().for_each(|shown| drop(lacking.cover(shown.clone())));
+        if lacking.is_empty() {
+            return Ok(vec![wanted]);
+        }
+        let search =
+            Search { root, for_reader: Some(wanted), ..Search::new([BlockKey { slice, index: 0, size: 1 }], usize::MAX) };
         let mut owners = self.log.find_owners(&search).await?;
-        if !has_whole(&owners) {
+        if !search.is_satisfied_by(&owners) {
             self.read_proven(|_| Ok(())).await?;
             owners = self.log.find_owners(&search).await?;
         }
-        Ok(owners.into_values().flat_map(|owner| owner.shown).map(|(_, bytes)| bytes).collect())
+        bytes.extend(owners.into_values().flat_map(|owner| owner.shown).map(|(_, bytes)| bytes));
+        Ok(bytes)
     }
 }
 

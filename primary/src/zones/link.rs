@@ -32,10 +32,10 @@ pub trait ZoneLinks: Send + Sync {
 
 pub(crate) struct Link {
     zone: ZoneId,
-    consensus: Arc<dyn Consensus>,
-    pub(super) state: State,
-    pub(super) host: SharedHost,
-    registry: Arc<ClientRegistry>,
+    pub(crate) consensus: Arc<dyn Consensus>,
+    pub(crate) state: State,
+    pub(crate) host: SharedHost,
+    pub(crate) registry: Arc<ClientRegistry>,
     peers: Arc<Peers>,
     pub(super) observations: Arc<Observations>,
     pub(super) links: OnceLock<Arc<dyn ZoneLinks>>,
@@ -127,6 +127,12 @@ impl Link {
             Answer::Whether(answer) => Ok(answer),
             other => Err(unexpected(&other)),
         }
+    }
+
+    /// Fails unless zone 0 lets this zone renew promises.
+    pub(crate) async fn ask_for_promises(&self) -> Result<(), ProposeError> {
+        let may = self.ask_whether(ZoneId::FIRST, &Call::Promises).await?;
+        may.then_some(()).ok_or_else(|| ProposeError::Unknown("zone 0 allows no promises now".to_owned()))
     }
 
     /// Hands an entry of this header's epoch to consensus, in a cut that was open after the entry's requests had arrived.

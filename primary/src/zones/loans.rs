@@ -54,7 +54,7 @@ impl SharedLog {
         }
         let mut asked = BTreeSet::from([self.link.state.header()?.zone()]);
         while let Some(&zone) = borrowers.difference(&asked).next() {
-            if search.is_for_reader && crate::replicate::owners::has_whole(&owners) {
+            if search.is_satisfied_by(&owners) {
                 return Ok(owners);
             }
             match self.link.call(zone, &Call::Owners(search.clone())).await? {

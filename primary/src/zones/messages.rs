@@ -57,6 +57,8 @@ pub(crate) enum Call {
         patience_us: u64,
         gaps: Vec<Gap>,
     },
+    /// Answers whether the zone may renew its clients' promises.
+    Promises,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

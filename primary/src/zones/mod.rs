@@ -54,11 +54,6 @@ pub(crate) const LEASE_US: u64 = 3_000_000;
 /// Zone 0 answers a report after this time at the latest.
 const POLL: Duration = Duration::from_secs(1);
 
-/// Whether a volume may give promises. A leader cannot hold back the replies of other zones, into which a new name may lead.
-pub(crate) fn allows_promises(header: &farshore_meta::Header) -> bool {
-    header.zones.is_none()
-}
-
 impl Node {
     /// Lets this node reach the other zones of its cluster. To be called before it serves; the first links stay.
     pub fn set_zone_links(self: &Arc<Self>, links: Arc<dyn ZoneLinks>) {

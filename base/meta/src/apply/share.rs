@@ -19,7 +19,7 @@ use farshore_types::{
 };
 use std::collections::BTreeMap;
 
-/// From this version on, a slice has any number of references, and a token for a directory shares only the bytes that its source refers to.
+/// From this version on, a slice has any number of references.
 const FREE_SHARING_SINCE: u32 = 4;
 /// Most references to one slice or one part of a pack before that version, inclusive, besides those of snapshots and their restores.
 const FORMER_REFERENCES_MAX: u32 = 4096;
@@ -140,7 +140,6 @@ impl Apply<'_> {
             return Err(ErrorKind::InvalidArgument.into());
         }
         let (mut is_partial, mut added) = (false, NewReferences::at(self.header.version));
-        let is_confined = self.header.version >= FREE_SHARING_SINCE && self.grant.is_some_and(|grant| grant.is_confined());
         for shared @ &SharedRange { range, slice, offset, .. } in ranges {
             if range.length == 0 || u64::from(range.end()) > CHUNK_SIZE {
                 return Err(ErrorKind::InvalidArgument.into());
@@ -162,8 +161,8 @@ impl Apply<'_> {
                 return Err(ErrorKind::InvalidArgument.into());
             }
             added.check(&self.txn, referred(shared))?;
-            // The other bytes of a pack belong to other files. Those of any slice may lie outside a token's directory.
-            if added.packs.contains_key(&slice) || (is_confined && !is_stored_in_source) {
+            // The other bytes of a pack belong to other files.
+            if added.packs.contains_key(&slice) {
                 let own = referrers(&self.txn, &key::references_in(slice, source), SEARCHED_MAX)?;
                 own.iter().find(|own| contains(own.part, referred(shared).1)).ok_or(ErrorKind::Changed)?;
             }

@@ -200,7 +200,10 @@ fn law_36_a_file_gives_no_access_to_the_other_bytes_of_its_pack() {
     }
     let reached = |it: &Packing| {
         Vec::from_iter(
-            reached_bytes(&*it.h.store.read().unwrap(), it.pack.id, it.dir).unwrap().into_iter().map(|(_, bytes)| bytes),
+            reached_bytes(&*it.h.store.read().unwrap(), it.pack.id, it.dir, &WHOLE_SLICE)
+                .unwrap()
+                .into_iter()
+                .map(|(_, bytes)| bytes),
         )
     };
     assert_eq!(reached(&it), [WHOLE_SLICE]);

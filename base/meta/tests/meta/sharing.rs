@@ -77,25 +77,31 @@ fn a_share_with_one_wrong_range_changes_nothing() {
 }
 
 #[test]
-fn law_31_a_directory_reaches_only_the_bytes_that_were_shared_with_its_files_and_cannot_widen_them() {
+fn law_31_a_directory_reaches_only_the_bytes_that_its_files_show() {
     let (mut h, source, _, id) = two_files();
     let team = h.make(Ino::ROOT, "team", NewNode::Directory);
     let copy = h.make(team, "copy", NewNode::File);
-    let reached = |h: &History<Memory>, root| {
-        Vec::from_iter(reached_bytes(&*h.store.read().unwrap(), id, root).unwrap().into_iter().map(|(_, bytes)| bytes))
+    let reached = |h: &History<Memory>, root, wanted| {
+        let found = reached_bytes(&*h.store.read().unwrap(), id, root, &wanted).unwrap();
+        Vec::from_iter(found.into_iter().map(|(_, bytes)| bytes))
     };
-    assert_eq!((reached(&h, Ino::ROOT), reached(&h, team)), (vec![WHOLE_SLICE], vec![]));
+    assert_eq!((reached(&h, Ino::ROOT, WHOLE_SLICE), reached(&h, team, WHOLE_SLICE)), (vec![WHOLE_SLICE], vec![]));
     h.op(share(source, copy, vec![shared(0, 10, id, 20), shared(10, 60, id, 40)])).unwrap();
-    assert_eq!(reached(&h, team), [20..30, 40..100]);
-
-    let confined = SessionId([9; 16]);
-    h.control(crate::parts::token(1, team)).unwrap();
-    h.control(Control::OpenSessionBy { session: confined, info: info(), token: TokenId([1; 8]) }).unwrap();
-    for (offset, refusal) in [(0, Some(ErrorKind::Changed)), (26, Some(ErrorKind::Changed)), (25, None)] {
-        assert_eq!(h.apply_op(confined, share(copy, copy, vec![shared(500, 5, id, offset)])).outcomes.remove(0).err(), refusal);
-    }
+    assert_eq!(reached(&h, team, WHOLE_SLICE), [20..30, 40..100]);
+    assert_eq!([reached(&h, team, 25..45), reached(&h, team, 50..200)].concat(), [25..30, 40..45, 50..200]);
     h.op(share(source, copy, vec![shared(100, 50, id, 0)])).unwrap();
-    assert_eq!(reached(&h, team), [WHOLE_SLICE]);
+    assert_eq!(reached(&h, team, WHOLE_SLICE), [WHOLE_SLICE]);
+
+    h.op(Op::Truncate { ino: copy, size: 5 }).unwrap();
+    assert!(reached(&h, team, WHOLE_SLICE).iter().eq([&(20..25)]));
+    let newer = h.alloc(ALICE, 1);
+    h.op(commit(source, vec![slice(newer, 0, 10, 30)])).unwrap();
+    h.op(Op::Truncate { ino: source, size: 90 }).unwrap();
+    assert_eq!(
+        reached(&h, Ino::ROOT, WHOLE_SLICE),
+        [0..10, 40..90, 20..25],
+        "neither overwritten bytes nor those that were cut off"
+    );
 }
 
 #[test]

@@ -15,7 +15,10 @@ use farshore_wire::tls::Identity;
 use farshore_wire::{decode, dial, encode, v1};
 use std::collections::BTreeMap;
 use std::fs;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const SINGLE: WorldOptions = WorldOptions { nodes: 1, block_size: "64KiB" };
 const SECRET: &str = "of root alone";
@@ -228,6 +231,50 @@ fn law_31_nodes_sign_nothing_for_a_service_that_ignores_signatures() {
     assert!(flaw.unwrap().contains("accepts an expired signature"));
 }
 
+fn pieces_of(stored: &[u8], window: Range<u32>, needed: Vec<Range<u32>>) -> Operation {
+    Operation::Pieces { object: (stored.len() as u32, PartSums::of(stored).crc32c()), window, needed }
+}
+
+#[test]
+fn law_31_a_token_for_a_directory_gets_no_overwritten_byte_and_keeps_up_with_a_writer() {
+    fuse::require_fuse();
+    let world = World::start_with(crate::compression::LARGE_BLOCKS, "");
+    let (owned, owner) = (Owned::embedded(&world), world.mount(MountSpec { name: "owner", ..MountSpec::default() }));
+    let mut content = Vec::from_iter((0..1_000_000u32).map(|at| (at % 251) as u8));
+    write_durably(&owner.join("report"), &content).unwrap();
+    let (name, stored) = owned.objects("demo/chunks/").pop_first().unwrap();
+    let redact = "dd if=/dev/zero of=report bs=1000 seek=300 count=1 conv=notrunc,fsync status=none";
+    run(owner.path(), &format!("{redact}; truncate -s 900000 report; mkdir team; mv report team"));
+    content[300_000..301_000].fill(0);
+    content.truncate(900_000);
+    create(&world, "team", "--read-write --subdir /team");
+
+    let ask = |operation| owned.ask((&world, "use-a"), "team", &name, operation).unwrap();
+    assert!(matches!(ask(Operation::Get(None)), (Reply::Failed(BucketError::Withheld { .. }), _)));
+    for (window, shown) in
+        [(0..u32::MAX, [0..300_000, 301_000..900_000]), (299_000..302_000, [299_000..300_000, 301_000..302_000])]
+    {
+        let expected = shown.map(|bytes| &content[bytes]).concat();
+        assert!(ask(pieces_of(&stored, window, vec![])).1 == expected);
+    }
+    let team = mount(&world, "team", None, &[]);
+    assert!(fs::read(team.join("report")).unwrap() == content);
+
+    // Each read asks for a slice that the writer is about to replace.
+    let (file, is_read) = (fs::File::options().write(true).open(owner.join("team/report")).unwrap(), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_read.load(Ordering::Relaxed) {
+                file.write_all_at(&content[..100], 0).and_then(|()| file.sync_data()).unwrap();
+            }
+        });
+        let reads =
+            Vec::from_iter((0..20).map(|_| fs::read(team.join("report")).map(|read| read == content).map_err(|it| it.kind())));
+        is_read.store(true, Ordering::Relaxed);
+        assert_eq!(reads, [Ok(true); 20]);
+    });
+}
+
 #[test]
 fn law_31_a_token_for_a_directory_gets_only_its_own_bytes_of_a_pack() {
     fuse::require_fuse();
@@ -243,7 +290,7 @@ fn law_31_a_token_for_a_directory_gets_only_its_own_bytes_of_a_pack() {
 
     let ask = |operation| owned.ask((&world, "use-a"), "team", &name, operation).unwrap();
     assert!(matches!(ask(Operation::Get(None)), (Reply::Failed(BucketError::Withheld { .. }), _)));
-    let pieces = |needed| ask(Operation::Pieces { crc32c: PartSums::of(&pack).crc32c(), needed });
+    let pieces = |needed| ask(pieces_of(&pack, 0..u32::MAX, needed));
     assert_eq!(pieces(vec![]).1, of(&pack, b't').concat());
     let at = pack.iter().position(|byte| *byte == b's').unwrap() as u32;
     assert!(matches!(pieces(Vec::from_iter(Some(at..at + 1))), (Reply::Refused(_), data) if data.is_empty()));
@@ -273,7 +320,7 @@ fn law_31_a_token_for_a_directory_gets_only_the_frames_that_were_shared_with_its
     let (name, stored) = owned.objects("demo/chunks/").pop_first().unwrap();
     let ask = |operation| owned.ask((&world, "use-a"), "team", &name, operation).unwrap();
     assert!(matches!(ask(Operation::Get(None)), (Reply::Failed(BucketError::Withheld { .. }), _)));
-    let (reply, cut) = ask(Operation::Pieces { crc32c: PartSums::of(&stored).crc32c(), needed: vec![] });
+    let (reply, cut) = ask(pieces_of(&stored, 0..u32::MAX, vec![]));
     assert!(
         matches!(&reply, Reply::Pieces(pieces) if pieces.iter().eq([&(3 << 15..4 << 15)])) && cut.len() < 33 << 10,
         "{reply:?}"

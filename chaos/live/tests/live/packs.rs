@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 const PACKING: &str = "packing = true\n";
 const FILE_BYTES: usize = 2000;
@@ -84,9 +85,9 @@ fn dead_bytes(world: &World) -> u64 {
 
 #[test]
 fn the_setting_is_changed_by_the_topology_or_else_by_the_command() {
-    let world = World::start_with(LARGE_BLOCKS, "# here\n");
+    let world = World::start_with(LARGE_BLOCKS, "packing = false\n");
     let mut outputs = Outputs::default();
-    world.edit_topology(|text| text.replace("# here\n", PACKING));
+    world.edit_topology(|text| text.replace("packing = false\n", PACKING));
     assert!(world.operate(PRIMARY, "plan").done().text().contains("1. switch packing on"));
     assert_refused(&world, "format more --primary us-east", "switch packing on");
     assert_eq!(run(&world, "config")["packing"], false);
@@ -98,9 +99,9 @@ fn the_setting_is_changed_by_the_topology_or_else_by_the_command() {
     assert!(world.operate(PRIMARY, "plan").done().text().contains("is as declared"));
     assert_refused(&world, "config --packing off", "the topology declares packing = true");
 
-    world.edit_topology(|text| text.replace(PACKING, "") + "[volume.more]\ninitial_primary = \"eu-west\"\n" + PACKING);
+    world.edit_topology(|text| text.replace(PACKING, "") + "[volume.more]\ninitial_primary = \"eu-west\"\n");
     run(&world, "apply");
-    assert_eq!(run(&world, "config more --yes")["packing"], true);
+    assert_eq!(run(&world, "config more --yes")["packing"], true, "a new volume packs");
     assert_eq!(run(&world, "config demo")["packing"], true, "a topology without the key keeps the setting");
     assert_eq!(run(&world, "config demo --packing off")["packing"], false);
     assert!(world.operate(PRIMARY, "config demo --packing on").done().text().contains("packing on"));
@@ -176,6 +177,21 @@ fn a_mount_repacks_what_is_mostly_dead_and_gc_the_rest_while_a_snapshot_keeps_it
         tree::assert_equal(&expected(&world, "sparse"), &mount.join("sparse"));
     }
     assert_eq!(run(&world, "fsck demo")["metadata"]["faults"], json!([]));
+}
+
+#[test]
+fn a_worker_repacks_when_no_mount_of_the_whole_volume_runs() {
+    fuse::require_fuse();
+    let world = World::start(LARGE_BLOCKS);
+    world.worker(PRIMARY);
+    untar(&world, "old", FILES);
+    remove(&world, "old", |at| at % 10 > 0);
+    assert!(dead_bytes(&world) > 0);
+    wait_for("the worker to repack", Duration::from_secs(150), || {
+        std::thread::sleep(Duration::from_secs(3));
+        (dead_bytes(&world) == 0).then_some(())
+    });
+    tree::assert_equal(&expected(&world, "old"), &quiet(&world, "reader", PRIMARY).join("old"));
 }
 
 /// A deployment whose mirror has the packs of `old` only as they were before a repack. `settings` are further keys of the volume.

@@ -7,6 +7,7 @@ use farshore_live::{Mount, MountSpec, World, WorldOptions, fuse, wait_for};
 use std::fs::{self, File};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const SINGLE: WorldOptions = WorldOptions { nodes: 1, block_size: "4MiB" };
 /// With these flags every call of a program reaches the mount.
@@ -82,6 +83,53 @@ fn law_29_warm_reads_ask_nobody_near_far_and_on_a_mirror_and_see_every_change() 
     }
     let without = mount(&world, "without", PRIMARY, "--metadata-cache 0");
     assert!(cost(&without, || (0..50).for_each(|_| drop(File::open(without.join("0/file")).unwrap()))).0 >= 50);
+}
+
+#[test]
+fn law_29_warm_reads_ask_no_zone_and_see_what_is_written_through_new_names_and_after_moves() {
+    fuse::require_fuse();
+    let world = World::start_with(SINGLE, "zones = 3\n");
+    let operate = |words: &str| drop(world.operate(PRIMARY, words).done());
+    let writer = mount(&world, "writer", PRIMARY, "");
+    world.worker(MIRROR);
+    for zone in 1..3 {
+        operate(&format!("zone pin demo:/{zone} --to {zone}"));
+        fill(&writer.join(zone.to_string()));
+    }
+    let reader = mount(&world, "reader", MIRROR, UNCACHED);
+    let seen =
+        |mount: &Mount| (["1", "2", "1/sub", "2/sub"].map(|name| view(&mount.join(name))), mount.join("1/far/late").exists());
+    let changes: [&dyn Fn(); 5] = [
+        &|| fs::write(writer.join("1/file"), "new").unwrap(),
+        &|| symlink("../2", writer.join("1/far")).and_then(|()| fs::write(writer.join("1/far/late"), "new")).unwrap(),
+        &|| fs::rename(writer.join("2/file"), writer.join("1/sub/file")).unwrap(),
+        &|| {
+            operate("zone move demo:/2 --to 0");
+            fs::write(writer.join("2/sub/new"), "moved").unwrap();
+        },
+        &|| {
+            operate("switchover demo --to eu-west");
+            fs::write(writer.join("1/file"), "after the switchover").unwrap();
+        },
+    ];
+    for (at, change) in changes.into_iter().enumerate() {
+        warm(&reader, || drop(seen(&reader)));
+        let is_changed = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            // A reader at rest would hold nobody back.
+            scope.spawn(|| {
+                while !is_changed.load(Ordering::Relaxed) {
+                    drop(fs::read(reader.join("1/file")));
+                    drop(fs::read(reader.join("2/sub/new")));
+                    std::thread::sleep(std::time::Duration::from_millis(20));
+                }
+            });
+            let changed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(change));
+            is_changed.store(true, Ordering::Relaxed);
+            changed.unwrap();
+        });
+        assert_eq!(seen(&reader), seen(&writer), "change {at}");
+    }
 }
 
 #[test]

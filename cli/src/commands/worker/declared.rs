@@ -103,7 +103,7 @@ async fn copy(part: &Deployment, region: &str, session_options: &str, options: &
         }
         let config = connect::beside(part, volume, region).map_err(|error| error.what)?;
         let config = ClientConfig { options: session_options.to_owned(), ..config };
-        Worker::run(config, options.clone(), stopped.clone()).await.map_err(|error| error.to_string())
+        Worker::serve(config, options.clone(), stopped.clone()).await.map_err(|error| error.to_string())
     };
     let mut last = None;
     while !*stopped.borrow()

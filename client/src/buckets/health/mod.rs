@@ -157,6 +157,8 @@ struct HealthStats {
     lacking: Vec<String>,
     /// The jumps of this machine's clock.
     clock: JumpWatch,
+    /// When the cluster has last said that a service watches the buckets, unless it has said otherwise since.
+    relieved: Option<Instant>,
 }
 
 impl HealthStats {
@@ -193,6 +195,16 @@ impl Health {
     /// has a session with only one cluster.
     pub fn forward_losses_to(&self, other: &Arc<Health>) {
         assert!(self.other.set(other.clone()).is_ok(), "a mount has one worker");
+    }
+
+    /// Records whether a service watches the buckets for this client.
+    pub fn relieve(&self, is_relieved: bool) {
+        self.stats().relieved = is_relieved.then(Instant::now);
+        self.other.get().inspect(|other| other.relieve(is_relieved));
+    }
+
+    fn is_relieved(&self) -> bool {
+        self.stats().relieved.is_some_and(|since| since.elapsed() < 2 * farshore_wire::health::REPORT_EVERY)
     }
 
     fn report_soon(&self) {

@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 const ROUND: Duration = Duration::from_secs(5);
 /// A healthy bucket is probed once in this many rounds. A failing bucket is probed in every round.
 const HEALTHY_EVERY: u64 = 3;
+/// The same while a service in the client's region watches the buckets, which is about every 15 minutes.
+const RELIEVED_EVERY: u64 = 240;
 /// Time limit of a probe. It matters only for a directory on a hung disk: a request over a network ends sooner, when its connection is
 /// silent.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -38,7 +40,8 @@ async fn run(stores: Weak<Stores>, identity: String, watched: Watched) {
         let Some(stores) = stores.upgrade() else { return };
         let health = &stores.counters().health;
         health.read_clock();
-        let all = watched == Watched::All && round.is_multiple_of(HEALTHY_EVERY);
+        let all =
+            watched == Watched::All && round.is_multiple_of(if health.is_relieved() { RELIEVED_EVERY } else { HEALTHY_EVERY });
         stores.open_lacking().await;
         let sites = stores.in_order();
         let due = sites.iter().filter(|site| all || health.is_failing(&site.region));

@@ -88,6 +88,11 @@ impl Reports {
         self.region
     }
 
+    /// Takes the answer to a renewal.
+    pub fn renewed(&self, answer: v1::Renewed) {
+        self.health.relieve(answer.are_buckets_watched);
+    }
+
     /// The next renewal.
     pub fn renewal(&mut self) -> v1::Renew {
         let span = std::mem::replace(&mut self.renewed, tokio::time::Instant::now()).elapsed();
@@ -119,6 +124,7 @@ impl Reports {
             operations,
             span_ms: span.as_millis() as u64,
             wants_answer: false,
+            is_service: false,
         };
         self.reported.failed_writes = stats.failed_writes;
         self.reported.absent_reads = stats.absent_reads;

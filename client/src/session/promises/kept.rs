@@ -4,7 +4,8 @@
 
 use super::Answer;
 use farshore_types::trash::is_reserved_name;
-use farshore_types::{Attr, DirEntry, ErrorKind, Ino, LogIndex, MAX_NAME, NodeKind, Query, QueryReply};
+use farshore_types::zone::parse_top_name;
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, LogIndex, MAX_NAME, NodeKind, Query, QueryReply};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
 
@@ -72,7 +73,8 @@ pub(super) struct Kept {
     inodes: HashMap<Ino, Box<(Ino, Attr)>>,
     serial: u64,
     capacity: usize,
-    bytes: usize,
+    pub bytes: usize,
+    pub bytes_elsewhere: usize,
     searched_us: u64,
 }
 
@@ -99,7 +101,7 @@ impl Kept {
     }
 
     pub fn is_full(&self) -> bool {
-        self.bytes / FILE_BYTES >= self.capacity
+        (self.bytes + self.bytes_elsewhere) / FILE_BYTES >= self.capacity
     }
 
     pub fn promise(&mut self, directory: Ino, from: LogIndex, used_us: u64) {
@@ -147,9 +149,14 @@ impl Kept {
     pub fn find(&mut self, query: &Query, now_us: u64) -> Option<(Result<QueryReply, ErrorKind>, LogIndex)> {
         let (inodes, subject) = (&self.inodes, query.subject()?);
         let attr = |ino: Ino| inodes.get(&ino).map(|kept| kept.1.clone());
-        let is_of_directory = matches!(query, Query::Lookup { .. } | Query::ReadDir { .. } | Query::Parent { .. });
+        // A junction is covered by the directory that has it.
+        let junction_in = inodes.get(&subject).filter(|kept| kept.1.flags.has_any(InodeFlags::JUNCTION)).map(|kept| kept.0);
+        let is_of_directory =
+            junction_in.is_none() && matches!(query, Query::Lookup { .. } | Query::ReadDir { .. } | Query::Parent { .. });
         let directory = self.directories.get_mut(if is_of_directory { &subject } else { &inodes.get(&subject)?.0 })?;
         let result = match query {
+            Query::Parent { .. } => Ok(QueryReply::Parent(junction_in.or(directory.parent)?)),
+            _ if junction_in.is_some() => return None,
             Query::Lookup { name, .. } if is_special(subject, name) => return None,
             Query::Lookup { name, .. } => match directory.names.get(name.as_slice()) {
                 Some(Some(ino)) => Ok(QueryReply::Attr(attr(*ino)?)),
@@ -160,7 +167,6 @@ impl Kept {
             Query::Open { .. } => Ok(QueryReply::Attr(attr(subject).filter(|attr| attr.kind == NodeKind::File)?)),
             Query::ReadDir { after, limit, .. } => Ok(directory.page(after.as_deref(), *limit, attr)?),
             Query::ReadLink { .. } => Ok(QueryReply::Target(directory.targets.get(&subject)?.clone())),
-            Query::Parent { .. } => Ok(QueryReply::Parent(directory.parent?)),
             _ => return None,
         };
         directory.used_us = now_us;
@@ -187,7 +193,7 @@ impl Kept {
 
 /// Whether only the cluster knows the answer to a lookup, although the directory has no such entry.
 fn is_special(parent: Ino, name: &[u8]) -> bool {
-    name.len() > MAX_NAME || (parent == Ino::ROOT && is_reserved_name(name))
+    name.len() > MAX_NAME || (parent == Ino::ROOT && (is_reserved_name(name) || parse_top_name(name).is_some()))
 }
 
 impl Directory {

@@ -199,6 +199,14 @@ impl Holder {
         self.demand.changing(directory);
     }
 
+    /// Gives a promise back that the leader would have to recall before it proposes the client's next operation.
+    pub fn release(&mut self, directory: Ino, now_us: u64) {
+        if let Some(connection) = self.connection.as_mut().filter(|_| self.kept.is_promised(directory)) {
+            connection.report.released.push(directory.0);
+            self.recalled([directory], 0, now_us);
+        }
+    }
+
     /// Whether [`Holder::due`] may have changed by a query since the last call.
     pub fn take_news(&mut self) -> bool {
         std::mem::take(&mut self.has_news)
@@ -282,6 +290,16 @@ impl Holder {
 impl Holder {
     pub fn capacity(&self) -> usize {
         self.kept.capacity()
+    }
+
+    /// The estimated memory of what it keeps.
+    pub fn bytes(&self) -> usize {
+        self.kept.bytes
+    }
+
+    /// What the holders of other zones keep counts against the same capacity.
+    pub fn set_bytes_elsewhere(&mut self, bytes: usize) {
+        self.kept.bytes_elsewhere = bytes;
     }
 
     /// Gives all promises back, and keeps at most so many files from now on.

@@ -292,7 +292,7 @@ impl<'a> Connection<'a> {
             if let Ok(QueryReply::Attr(attr)) = &result {
                 self.shared.common.clock.observe(attr.ctime);
             }
-            if let Some(ticket) = request.options.ticket {
+            if let Some((_, ticket)) = request.options.ticket.filter(|(zone, _)| zone.is_first()) {
                 self.shared.promises.keep((&request.query, ticket), (&result, &answer), &self.grant, self.observer);
             }
             let _ = request.answer.send(result.map(|reply| (reply, index)).map_err(OpError::Refused));

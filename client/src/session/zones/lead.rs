@@ -121,7 +121,7 @@ impl Driver {
         });
     }
 
-    /// Takes news of the zones. The first further one ends promises and the reading stream, which takes a new connection.
+    /// Takes news of the zones. The first further one ends the reading stream, which takes a new connection.
     pub(in crate::session) fn announce_zones(&self, nodes: Vec<v1::ZoneNodes>) -> Option<End> {
         let (common, count) = (&self.shared.common, count_of(&nodes));
         if count == 1 || count < common.zone_count() {

@@ -15,7 +15,7 @@ pub struct TreePath(Arc<Step>);
 
 struct Step {
     above: Option<Arc<Step>>,
-    /// The whole path of the top.
+    /// An entry's name. The first step, which has none above it, has a whole path instead.
     name: Vec<u8>,
 }
 

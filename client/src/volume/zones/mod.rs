@@ -193,6 +193,10 @@ impl Volume {
             if parent != parent_in(above) {
                 return Ok(parent);
             }
+            if let Some(Ok((QueryReply::Parent(kept), _))) = self.session.promised_in(above, &Query::Parent { ino }).await {
+                parent = kept;
+                continue;
+            }
             let answer = match self.session.query_zone(above, Query::Parent { ino }).await {
                 // The junction has left that zone.
                 Err(OpError::Refused(_)) => self.session.query(Query::Parent { ino }).await,

@@ -135,7 +135,7 @@ async fn answer(state: &State, session: SessionId, frame: In, out: &Sender) -> b
         In::Listing(listing) => state.listings.lock().unwrap().push(listing),
         In::Capacity(capacity) => state.capacity.store(capacity.slots, Ordering::Relaxed),
         In::Goodbye(_) => {
-            let _ = tokio::join!(out.send(state.message(Out::Renewed(v1::Renewed {}))), tokio::time::sleep(CLOSE_DELAY));
+            let _ = tokio::join!(out.send(state.message(Out::Renewed(v1::Renewed::default()))), tokio::time::sleep(CLOSE_DELAY));
             if state.knows(session) {
                 state.apply(SharedBody::Control(Control::CloseSession { session }));
             }
@@ -143,7 +143,7 @@ async fn answer(state: &State, session: SessionId, frame: In, out: &Sender) -> b
         }
         In::Progress(progress) => state.progress.lock().unwrap().extend(progress.tasks),
         In::Renew(renew) if renew.wants_answer && !state.faults.loses_renewals.load(Ordering::Relaxed) => {
-            return out.send(state.message(Out::Renewed(v1::Renewed {}))).await.is_ok();
+            return out.send(state.message(Out::Renewed(v1::Renewed::default()))).await.is_ok();
         }
         In::Renew(_) | In::Hello(_) | In::AwaitIndex(_) | In::PromiseRequest(_) | In::PromiseReport(_) => {}
     }

@@ -126,7 +126,7 @@ pub fn server() -> Named {
         ("leases", Frame::Leases(v1::Leases { leases: vec![lease] })),
         ("refused", Frame::Refused(refused)),
         ("revoked", Frame::Revoked(v1::Revoked { tasks: vec![vec![1; 16].into()] })),
-        ("renewed", Frame::Renewed(v1::Renewed {})),
+        ("renewed", Frame::Renewed(v1::Renewed::default())),
         ("position", Frame::Position(v1::Position { applied: 5, age_ms: Some(0) })),
         ("alive", Frame::Alive(v1::Alive {})),
         ("nodes", Frame::Nodes(v1::Nodes { addresses: vec!["h:1".into()], ..Default::default() })),

@@ -61,7 +61,8 @@ pub(super) async fn of(
 async fn to_read(rights: &BlockRights, volume: &VolumeRecord, block: BlockKey, call: &Call) -> Result<Permission, Reply> {
     let copy = if let Some(Ground::SourceOf(copy)) = call.ground { Some(copy) } else { None };
     let codec = if volume.encrypted { Codec::Locked } else { Codec::Plain };
-    let pieces = rights.readable(block, (volume.block_size, codec.piece_unit(block)), copy).await.map_err(undecided)?;
+    let window = if let Operation::Pieces { window, .. } = &call.operation { window.clone() } else { 0..block.size };
+    let pieces = rights.readable((block, window), (volume.block_size, codec.piece_unit(block)), copy).await.map_err(undecided)?;
     let has = |bytes: &Range<u32>| pieces.iter().any(|piece| piece.start <= bytes.start && bytes.end <= piece.end);
     let (bucket, object) = (call.bucket.clone(), call.object.clone());
     match &call.operation {

@@ -4,9 +4,10 @@ use super::kept_bucket::KeptBucket;
 use super::permission::Permission;
 use bytes::Bytes;
 use farshore_objects::keeper::{Call, Operation, Reply, SMALL_BYTES};
-use farshore_objects::parts::PartSums;
+use farshore_objects::parts::{PartSums, covering};
 use farshore_objects::{Bucket, BucketError, ObjectMeta, check_data};
 use farshore_types::BlockKey;
+use std::ops::Range;
 use std::time::Duration;
 
 /// Most objects in one page of a listing.
@@ -36,7 +37,13 @@ pub(super) async fn carry_out(
     let without_content = |reply| (reply, Bytes::new());
     let damaged = |detail: String| BucketError::Damaged { bucket: bucket.url().to_owned(), object: name.clone(), detail };
     match (call.operation, permission) {
-        (Operation::Pieces { crc32c, .. }, Permission::Pieces(codec, block, pieces)) => {
+        (Operation::Pieces { object: (length, crc32c), .. }, Permission::Pieces(codec, block, pieces)) => {
+            if length == block.size
+                && !codec.is_encrypted()
+                && let Some(content) = cut_from_parts(bucket, name, (block, crc32c), &pieces).await?
+            {
+                return Ok((Reply::Pieces(pieces), content));
+            }
             let (stored, _) = bucket.get(name).await?;
             check_data(bucket.url(), name, &stored, crc32c)?;
             let content = codec.cut(block, crc32c, &stored, &pieces).map_err(|error| damaged(error.to_string()))?;
@@ -58,6 +65,28 @@ pub(super) async fn carry_out(
             bucket.list(name, after.as_deref(), limit.clamp(1, LISTED_MAX)).await.map(Reply::Listed).map(without_content)
         }
     }
+}
+
+/// Cuts pieces out of those parts of a block that have them. `None` if the whole object must be read, as one that is encoded must.
+async fn cut_from_parts(
+    bucket: &dyn Bucket,
+    name: &str,
+    (block, crc32c): (BlockKey, u32),
+    pieces: &[Range<u32>],
+) -> Result<Option<Bytes>, BucketError> {
+    let (size, Some((first, last))) = (u64::from(block.size), pieces.first().zip(pieces.last())) else { return Ok(None) };
+    let parts = covering(size, &(first.start.into()..last.end.into()));
+    if parts == (0..size) || block.slice.is_foreign_encoded() {
+        return Ok(None);
+    }
+    let (data, meta) = match bucket.get_range(name, parts.clone()).await {
+        Err(BucketError::Other { .. }) => return Ok(None),
+        answer => answer?,
+    };
+    let fits = |sums: PartSums| sums.size() == size && sums.crc32c() == crc32c && sums.verify(parts.start, &data);
+    let is_verified = data.len() as u64 == parts.end - parts.start && meta.parts.is_some_and(fits);
+    let shifted = pieces.iter().map(|piece| piece.start - parts.start as u32..piece.end - parts.start as u32);
+    Ok(is_verified.then(|| farshore_codec::joined(&data, shifted)))
 }
 
 /// Replaces an object for a worker. Anybody can make other bytes with the same CRC, so an object that is intact keeps its own.

@@ -116,7 +116,8 @@ impl Feed {
             return Ok(v1::Mark { stamp, ..v1::Mark::default() });
         }
         let wanted: Vec<u64> = requests.into_iter().flat_map(|request| request.directories).take(PROMISED_MAX).collect();
-        let renewed = match crate::zones::allows_promises(&self.state.header()?) {
+        // A leader cannot hold back the replies of other zones, into which a new name may lead.
+        let renewed = match self.state.header()?.zones.is_none() {
             true => self.registry.grantor(|grantor, now| grantor.renew(feed, &wanted, now)),
             false => v1::Mark::default(),
         };

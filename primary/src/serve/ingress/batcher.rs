@@ -2,6 +2,7 @@
 //! fsynced, the next one is proposed if it has enough requests to be worth a flush of its own (decision 0042).
 
 use super::refuse::{not_leader, refused};
+use super::registry::Closed;
 use super::{admission, rights};
 use crate::consensus::raft::ProposeError;
 use crate::consensus::raft::types::{Refusal, Response};
@@ -152,6 +153,8 @@ pub struct Queued {
     pub(super) actor: Option<Arc<Actor>>,
     /// The tenure in which the client was admitted.
     pub(super) tenure: Tenure,
+    /// The directories in which it may add a name that leads elsewhere.
+    pub(super) closed: Option<Closed>,
 }
 
 /// The caller that waits for the answer to one request.
@@ -167,6 +170,8 @@ struct Waiter {
     /// Parent of the created directory, if the request creates one.
     parent: Option<Ino>,
     residents: [Option<Ino>; 2],
+    /// Lasts until the entry is applied.
+    _closed: Option<Closed>,
 }
 
 /// Returns the time on the boot clock if the log has flushed all its entries.
@@ -246,14 +251,14 @@ fn outcomes_of(result: &Result<Response, ProposeError>) -> Result<&[Outcome], &'
 
 /// Returns an entry's callers and requests.
 fn batch_of(batch: Vec<Queued>) -> (Vec<Waiter>, Vec<SessionRequest>) {
-    let of = |Queued { request, open, tenure, grant, .. }: Queued| {
+    let of = |Queued { request, open, tenure, grant, closed, .. }: Queued| {
         let number = if let Some(Op::MakeAs { ino, .. }) = request.op.basic() { ino.filter(|_| open) } else { None };
         let parent = match request.op.basic() {
             Some(Op::Make { parent, node, .. } | Op::MakeAs { parent, node, .. }) if *node == NewNode::Directory => Some(*parent),
             _ => None,
         };
         let (session, sequence, residents) = (request.session, request.sequence, request.op.residents());
-        (Waiter { session, sequence, tenure, grant, open, number, parent, residents }, request)
+        (Waiter { session, sequence, tenure, grant, open, number, parent, residents, _closed: closed }, request)
     };
     batch.into_iter().map(of).unzip()
 }
@@ -388,7 +393,15 @@ mod tests {
         };
         let tenure = Tenure { role: farshore_types::Role::Primary, rank: Default::default() };
         let requests = (0..count as u64)
-            .map(|sequence| Queued { request: request(sequence), bytes, open: false, tenure, grant: Grant::ALL, actor: None })
+            .map(|sequence| Queued {
+                request: request(sequence),
+                bytes,
+                open: false,
+                tenure,
+                grant: Grant::ALL,
+                actor: None,
+                closed: None,
+            })
             .collect();
         let mut backlog = PendingBatch { requests, ..PendingBatch::default() };
         backlog.count();

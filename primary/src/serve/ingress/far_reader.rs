@@ -197,6 +197,7 @@ mod tests {
                 caching: Default::default(),
                 connection: self.connection,
                 grant: Grant::ALL,
+                token: None,
                 tenure: self.node.state.tenure().unwrap(),
                 actor: None,
             };

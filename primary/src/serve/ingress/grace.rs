@@ -9,9 +9,10 @@ use crate::machine::local;
 use crate::machine::state::{State, Stopped};
 use crate::node::Node;
 use crate::plant::{self, PromiseFault};
-use crate::serve::promises::KEPT_US;
+use crate::serve::promises::{ClientGrantor, KEPT_US};
+use crate::zones::link::Link;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{ClusterId, Locked, LogTime, Rank, RegionId, RegionRecord, Role, SessionId};
+use farshore_types::{ClusterId, Ino, Locked, LogTime, Rank, RegionId, RegionRecord, Role, SessionId};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ const LEFT_US: u64 = 3_000_000;
 /// Most entries that are searched for such sessions. With more entries in that time, the leader waits for every mirror.
 const SEARCHED_ENTRIES_MAX: usize = 1 << 16;
 /// The pause between two looks whether the promises of clients have ended.
-const POLL: Duration = Duration::from_millis(5);
+pub(super) const POLL: Duration = Duration::from_millis(2);
 
 impl Node {
     /// Begins a grace period if this node's lead or the epoch is new. To be called after an entry is applied and before its replies are
@@ -37,11 +38,11 @@ impl Node {
         Ok(())
     }
 
-    /// How long a new junction must still wait for the promises from before the volume's zones (laws 29, 34). Holding replies is not
-    /// enough, because another leader answers the writes below the junction. No promise is renewed in a state that has zones, so the time
+    /// How long a new junction must still wait for the mirrors' promises from before the volume's zones (law 34). Holding replies is not
+    /// enough, because another leader answers the writes below the junction. No mirror's promise is renewed in a state that has zones, so the time
     /// counts from the first call in such a state.
     pub(crate) fn junction_delay(&self, rank: Rank) -> Result<Duration, Stopped> {
-        if !self.config.zone().is_first() || crate::zones::allows_promises(&self.state.header()?) {
+        if !self.config.zone().is_first() || self.state.header()?.zones.is_none() {
             return Ok(Duration::ZERO);
         }
         let (known, now) = (*self.ingress.promises_end.locked(), self.host.boot_us());
@@ -50,7 +51,7 @@ impl Node {
         }
         let since = LogTime(self.host.wall_us().saturating_sub(LEFT_US));
         let mirrors = self.state.read(|kv| mirrors_with_promises(kv, self.config.cluster, false, since))?;
-        let delay_us = if mirrors.is_empty() && self.state.read(local::holders)?.is_empty() { 0 } else { KEPT_US };
+        let delay_us = if mirrors.is_empty() { 0 } else { KEPT_US };
         *self.ingress.promises_end.locked() = Some((rank, now + delay_us));
         Ok(Duration::from_micros(delay_us))
     }
@@ -73,12 +74,23 @@ pub(crate) async fn end_promises(node: &Node) -> Result<Suspension<'_>, Stopped>
     let suspension = node.registry.suspend_promises();
     loop {
         await_holders(lead_of(&*node.consensus), &node.state, &node.registry)?;
-        if !node.registry.client_grantor(|grantor, now| grantor.awaits_anybody(now)) || plant::has(PromiseFault::FreezeNotDelayed)
-        {
+        let has_zones = node.state.header()?.zones.is_some();
+        let awaits = |grantor: &ClientGrantor, now| grantor.awaits_anybody(now) || (has_zones && grantor.awaits_other_zones(now));
+        if !node.registry.client_grantor(awaits) || plant::has(PromiseFault::FreezeNotDelayed) {
             return Ok(suspension);
         }
         node.host.sleep(POLL).await;
     }
+}
+
+/// Waits until no client trusts a promise for these directories, which are frozen for a transfer. No promise covers what is read of them since.
+pub(crate) async fn end_promises_for(link: &Link, directories: Vec<Ino>) -> Result<(), Stopped> {
+    await_holders(lead_of(&*link.consensus), &link.state, &link.registry)?;
+    let closed = link.registry.close_directories(directories, None);
+    while !closed.is_clear() {
+        link.host.sleep(POLL).await;
+    }
+    Ok(())
 }
 
 /// The mirrors that may have promises, with the names of their regions. `is_handover` says that this leader has begun the present epoch.

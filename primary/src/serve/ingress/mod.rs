@@ -30,7 +30,7 @@ pub(crate) use admission::STILL_LOADING;
 pub use batcher::Queued;
 pub(crate) use batcher::is_put_off;
 pub use client::Client;
-pub(crate) use grace::end_promises;
+pub(crate) use grace::{end_promises, end_promises_for};
 pub use reader::QueuedQuery;
 pub use refuse::{not_leader, refused};
 pub use registry::{ClientRegistry, OpenInodes};
@@ -39,6 +39,7 @@ pub(crate) use versions::shut_out;
 
 use crate::node::Node;
 use farshore_types::{LocalTime, Rank};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use tokio::sync::{Notify, mpsc};
 
@@ -54,7 +55,9 @@ pub struct Ingress {
     renewals: mpsc::Sender<renewals::QueuedRenewal>,
     /// Each query that waits for the recall of a lease has a clone.
     held_back: Arc<()>,
-    /// By when the promises from before the volume's zones have expired. It holds for one epoch, because a failover can take the zones back.
+    /// The number of suspensions of promises whose outcome the state has.
+    settled: AtomicU64,
+    /// By when the mirrors' promises from before the volume's zones have expired. It holds for one epoch, because a failover can take the zones back.
     promises_end: Mutex<Option<(Rank, LocalTime)>>,
 }
 
@@ -73,7 +76,8 @@ impl Ingress {
         let (far_queries, far_queries_in) = mpsc::channel(QUEUE);
         let (renewals, renewals_in) = mpsc::channel(QUEUE);
         let queues = Queues { requests: requests_in, queries: queries_in, far_queries: far_queries_in, renewals: renewals_in };
-        (Ingress { requests, queries, far_queries, renewals, held_back: Arc::default(), promises_end: Mutex::default() }, queues)
+        let (held_back, settled, promises_end) = Default::default();
+        (Ingress { requests, queries, far_queries, renewals, held_back, settled, promises_end }, queues)
     }
 }
 

@@ -41,6 +41,7 @@ pub struct QueuedQuery {
     pub(super) caching: Caching,
     pub(super) connection: u64,
     pub(super) grant: Grant,
+    pub(super) token: Option<farshore_types::TokenId>,
     /// The tenure in which the client was admitted.
     pub(super) tenure: Tenure,
     /// `None` unless the audit log records this query.
@@ -215,6 +216,11 @@ fn answer(node: &Arc<Node>, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Opti
         && node.has_all_blocks(kv, extents)?
     {
         return Ok(Some(Ok(QueryReply::Slices(vec![]))));
+    }
+    if let (Query::Slices { .. }, Ok(QueryReply::Slices(extents))) = (&asked.query, &result)
+        && let Some(token) = asked.token.filter(|_| asked.grant.is_confined())
+    {
+        node.shared_log.shown.record(token, extents, node.host.boot_us());
     }
     if let (&Query::TestLock { ino, lock }, Ok(QueryReply::TestLock { against: Some(_), .. })) = (&asked.query, &result) {
         farshore_meta::held_against(kv, ino, lock)?.iter().for_each(|held| node.registry.needs_end_of(held.session));

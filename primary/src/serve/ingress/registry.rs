@@ -14,6 +14,7 @@ mod tests;
 
 pub(super) use far::{FarClient, Lead};
 pub use opens::OpenInodes;
+pub(crate) use promised::Closed;
 pub(super) use promised::{Renewal, Suspension};
 
 use super::away::DisconnectedClients;

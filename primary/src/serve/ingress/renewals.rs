@@ -17,6 +17,7 @@ use farshore_types::promise::CLIENT_PROMISES_SINCE;
 use farshore_types::{Grant, Ino, Role, SessionId};
 use std::collections::BTreeSet;
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -25,6 +26,8 @@ const BATCH: usize = 256;
 const SWEEP_EVERY: Duration = Duration::from_secs(2);
 /// A client stays on the list for so long after its promises have expired, in microseconds. So short pauses cost no entries.
 const LISTED_US: u64 = 10_000_000;
+/// From this version on, all leaders recall promises ahead of what other zones could build on.
+const IN_ZONES_SINCE: u32 = 4;
 /// A confined client gets no promise for a directory that lies deeper below its root.
 const DEPTH_MAX: usize = 64;
 
@@ -42,15 +45,25 @@ impl Node {
     pub(super) fn gives_promises(&self) -> bool {
         self.audit_log().is_none_or(|log| !log.has_reads())
     }
+
+    /// In zone 0: whether another zone may renew the promises that its clients have asked for before this call. A handover begins here.
+    pub(crate) async fn lends_promises(&self) -> Result<bool, ProposeError> {
+        let settled = list_holders(self, Vec::new()).await?;
+        self.consensus.prove_lead().await?;
+        self.check_grace()?;
+        let tenure = self.state.tenure()?;
+        Ok(tenure.role == Role::Primary && serves_on(self, tenure) && self.registry.lend_promises(settled))
+    }
 }
 
 /// Empties the queue until the node is dropped.
 pub(super) async fn run(node: Weak<Node>, mut queue: mpsc::Receiver<QueuedRenewal>) {
     let Some(host) = node.upgrade().map(|node| node.host.clone()) else { return };
-    let (mut batch, mut swept_us, mut settled) = (Vec::new(), host.boot_us(), 0);
+    let (mut batch, mut swept_us) = (Vec::new(), host.boot_us());
     while host.timeout(SWEEP_EVERY, queue.recv_many(&mut batch, BATCH)).await != Some(0) {
         let Some(node) = node.upgrade().filter(|node| node.registry.stop_reason().is_none()) else { return };
-        let is_proven = prepare(&node, &batch, &mut settled).await.is_ok();
+        let is_proven = prepare(&node, &batch).await.is_ok();
+        let settled = node.ingress.settled.load(Ordering::Acquire);
         if batch.drain(..).try_for_each(|asked| answer(&node, &asked, is_proven, settled)).is_err() {
             return;
         }
@@ -64,19 +77,28 @@ pub(super) async fn run(node: Weak<Node>, mut queue: mpsc::Receiver<QueuedRenewa
     }
 }
 
-/// Lists the clients of the primary, and proves its lead. The entry also follows a `Freeze` whose caller has not awaited it, so that the
-/// state shows the outcome. `settled` counts the suspensions for which that is done.
-async fn prepare(node: &Node, batch: &[QueuedRenewal], settled: &mut u64) -> Result<(), ProposeError> {
+/// Commits further holders. The entry also follows a `Freeze` whose caller has not awaited it, so that the state shows the outcome. Returns
+/// the number of suspensions for which that is done.
+async fn list_holders(node: &Node, added: Vec<SessionId>) -> Result<u64, ProposeError> {
+    let ended = node.registry.ended_suspensions();
+    if !added.is_empty() || ended > node.ingress.settled.load(Ordering::Acquire) {
+        node.consensus.propose(&Proposal::Holders { added, removed: Vec::new() }).await?;
+        node.ingress.settled.fetch_max(ended, Ordering::AcqRel);
+    }
+    Ok(ended)
+}
+
+/// Lists the clients of the primary, and proves its lead.
+async fn prepare(node: &Node, batch: &[QueuedRenewal]) -> Result<(), ProposeError> {
     if batch.is_empty() {
         return Ok(());
     }
     let bound: BTreeSet<SessionId> =
         batch.iter().filter(|asked| asked.terms.is_binding).map(|asked| asked.terms.session).collect();
     let added: Vec<SessionId> = bound.difference(&node.state.read(local::holders)?).copied().collect();
-    let ended = node.registry.ended_suspensions();
-    if !added.is_empty() || ended > *settled {
-        node.consensus.propose(&Proposal::Holders { added, removed: Vec::new() }).await?;
-        *settled = ended;
+    list_holders(node, added).await?;
+    if !bound.is_empty() && !node.config.zone().is_first() {
+        node.shared_log.link.ask_for_promises().await?;
     }
     if !bound.is_empty() && !plant::has(PromiseFault::RenewalUnproven) {
         node.consensus.prove_lead().await?;
@@ -94,7 +116,7 @@ fn answer(node: &Node, asked: &QueuedRenewal, is_proven: bool, settled: u64) -> 
         let header = farshore_meta::header(kv)?;
         let renews = may_promise
             && header.version >= CLIENT_PROMISES_SINCE
-            && crate::zones::allows_promises(&header)
+            && (header.zones.is_none() || header.version >= IN_ZONES_SINCE)
             && role::tenure(kv, node.config.cluster)? == asked.tenure;
         Ok(Renewal { terms: asked.terms, wanted: renews.then(|| within_reach(kv, asked)).transpose()?, index: header.index })
     })?;

@@ -196,7 +196,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         lacks_blocks: node.may_lack_blocks()?,
         packing: node.state.read(farshore_meta::settings)?.packing,
         takes_barriers: true,
-        gives_promises: node.gives_promises() && crate::zones::allows_promises(&header),
+        gives_promises: node.gives_promises(),
         zones: node.shared_log.link.zone_nodes(&header),
         networks,
     };
@@ -316,20 +316,27 @@ async fn open_writer(
 enum StreamEvent {
     Frame(Option<ClientFrame>),
     Touched,
+    /// It is time to look at the parked requests again.
+    Poll,
 }
 
 async fn serve_stream(node: &Arc<Node>, client: &Admitted, input: &mut mpsc::Receiver<ClientFrame>) {
-    let mut is_first = true;
+    let (mut is_first, mut parked) = (true, requests::Parked::new());
     loop {
         let event = tokio::select! {
             biased;
-            frame = input.recv() => StreamEvent::Frame(frame),
+            frame = input.recv(), if parked.len() < requests::PARKED_MAX => StreamEvent::Frame(frame),
             _ = client.wake.notified() => StreamEvent::Touched,
+            () = async { node.host.sleep(super::grace::POLL).await }, if !parked.is_empty() => StreamEvent::Poll,
         };
         if !node.registry.is_current(client.session, client.connection) {
             break;
         }
         if let Err(refusal) = rights::check_valid(node, &client.principal) {
+            node.registry.refuse(client.session, refusal);
+            break;
+        }
+        if let Err(refusal) = requests::pass_on(node, &mut parked).await {
             node.registry.refuse(client.session, refusal);
             break;
         }
@@ -339,12 +346,13 @@ async fn serve_stream(node: &Arc<Node>, client: &Admitted, input: &mut mpsc::Rec
                 if std::mem::take(&mut is_first) {
                     node.registry.returned(client.session, client.connection);
                 }
-                if let Err(refusal) = handle(node, client, frame).await {
+                if let Err(refusal) = handle(node, client, frame, &mut parked).await {
                     node.registry.refuse(client.session, refusal);
                     break;
                 }
             }
             StreamEvent::Frame(_) => break,
+            StreamEvent::Poll => {}
             StreamEvent::Touched => {
                 node.registry.send_invalidations(client.session);
                 if client.route == Route::Reading {
@@ -358,13 +366,13 @@ async fn serve_stream(node: &Arc<Node>, client: &Admitted, input: &mut mpsc::Rec
     node.registry.disconnect(client.session, client.connection);
 }
 
-async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Refused> {
+async fn handle(node: &Arc<Node>, client: &Admitted, frame: In, parked: &mut requests::Parked) -> Result<(), Refused> {
     if matches!(frame, In::Capacity(_) | In::Progress(_) | In::Completions(_) | In::Listing(_)) {
         rights::check_background_jobs(&client.principal.grant)?;
     }
     match frame {
         In::Hello(_) => Err(refused(Why::Invalid, "Hello comes once")),
-        In::Requests(requests) => requests::queue(node, client, requests).await,
+        In::Requests(requests) => requests::queue(node, client, requests, parked).await,
         In::Queries(queries) => queries::queue(node, client, queries).await,
         In::PromiseRequest(request) => queries::queue_renewal(node, client, request).await,
         In::PromiseReport(report) => {
@@ -380,7 +388,11 @@ async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Re
             }
             // A leader that is cut off from its cluster learns of no changes. Its silence makes the client drop its caches (law 11).
             if renew.wants_answer && node.consensus.hears_quorum() {
-                node.registry.send(client.session, Out::Renewed(v1::Renewed {}));
+                let are_buckets_watched = node.observations.clients.are_watched(renew.region, node.host.boot_us());
+                node.registry.send(client.session, Out::Renewed(v1::Renewed { are_buckets_watched }));
+            }
+            if renew.is_service && client.tenure.role == Role::Primary && node.lacks_repacker(client.region)? {
+                node.registry.send(client.session, Out::Repack(v1::Repack::default()));
             }
             let lost = node.observations.clients.take((client.session, client.connection), renew, node.host.boot_us());
             let lost = rights::own_blocks(node, &client.principal.grant, lost)?;

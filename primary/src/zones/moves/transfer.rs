@@ -111,7 +111,11 @@ impl Errand {
     pub(in crate::zones) async fn serve_step(&self, number: u64, change: MoveChange) -> Done<Answer> {
         let is_done = self.commit_here(ZoneChange::Move(change)).await?;
         let prepared = self.read(|kv| farshore_meta::prepared(kv, number))?.filter(|_| is_done);
-        prepared.map(|prepared| Answer::Prepared(Box::new(prepared))).ok_or_else(|| refused("the transfer was aborted"))
+        let prepared = prepared.ok_or_else(|| refused("the transfer was aborted"))?;
+        if !prepared.waybill.members.is_empty() {
+            crate::serve::ingress::end_promises_for(&self.log.link, prepared.waybill.members.clone()).await?;
+        }
+        Ok(Answer::Prepared(Box::new(prepared)))
     }
 
     pub(in crate::zones) async fn serve_cargo(&self, number: u64, from: &farshore_meta::CargoCursor) -> Done<Answer> {

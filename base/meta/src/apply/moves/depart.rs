@@ -8,7 +8,7 @@ use crate::moves::{Prepared, Row};
 use crate::parts::{COUNTS, PINS, SPREADING, TOPS, junctions_at, part_key, top_row};
 use crate::row::{Dentry, Extent, decode, encode};
 use crate::txn::SharedRead;
-use crate::{Event, Touched, key};
+use crate::{Event, Scope, Touched, key};
 use farshore_types::zone::ZoneId;
 use farshore_types::{Ino, InodeFlags, LockTable, NodeKind};
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,6 +96,7 @@ impl Apply<'_> {
         other_keys.iter().try_for_each(|key| self.txn.delete(key))?;
         for (ino, inode) in inodes {
             if inode.is_directory() {
+                self.changes.unawaited.extend([inode.scope(ino), Scope::Left { ino, directory: inode.parent }]);
                 [TOPS, SPREADING, PINS, COUNTS].into_iter().try_for_each(|kind| self.delete_present(&part_key(kind, ino)))?;
             }
             [key::inode(ino), key::orphan(ino), key::imported(ino)].iter().try_for_each(|key| self.delete_present(key))?;

@@ -159,7 +159,7 @@ impl Blocks {
         let remote = Arc::new(Remote::new(stores, group, session, counters));
         let (parts, trailers, ahead) = (Parts::new(remote.clone()), framed::trailers(), Slots::new(AHEAD_MAX));
         let (disk_lookups, queued) = (Arc::new(Semaphore::new(DISK_LOOKUPS_MAX)), Semaphore::new(QUEUED_MAX));
-        let ((running, budgets), pieces) = (Default::default(), pieces::known());
+        let ((running, budgets), pieces) = (Default::default(), pieces::KnownPieces::new());
         Arc::new(Blocks {
             codec,
             remote,
@@ -223,13 +223,13 @@ impl Blocks {
         needed: impl Into<Vec<Range<u32>>>,
         access: Access,
     ) -> Result<Bytes, BlockError> {
-        if !self.pieces.contains_key(&block) {
+        if !self.pieces.is_withheld(&block) {
             match self.read(block, range.clone(), access).await {
                 Err(BlockError::Withheld) => {}
                 read => return read,
             }
         }
-        self.read_pieces(block, range, needed.into()).await
+        self.read_pieces((block, range), needed.into(), access).await
     }
 
     /// Reads bytes of a block.
@@ -327,7 +327,7 @@ impl Blocks {
     /// Reads a block into memory before a reader asks for it: from the disk cache, from the group, or from a bucket once a slot is free.
     /// Never waits. Before a fetch it calls `begin`, which returns a guard to keep meanwhile, or `None` if the block is no longer wanted.
     pub fn read_ahead(self: &Arc<Self>, block: BlockRef, begin: impl FnOnce() -> Option<Arc<()>> + Send + 'static) {
-        if self.memory.get(&block).is_some() || self.pieces.contains_key(&block) {
+        if self.memory.get(&block).is_some() || self.pieces.is_withheld(&block) {
             return;
         }
         let Ok(permit) = self.disk_lookups.clone().try_acquire_owned() else { return };

@@ -1,34 +1,50 @@
-//! Reads a block of which the token may see only pieces, such as a pack with files of other directories.
+//! Reads a block of which the token may see only pieces, such as a pack with files of other directories, or one that is partly overwritten.
 //!
 //! A node verifies the block and cuts the pieces out (law 16). They match no checksum, so they enter no cache that others could share.
 
-use super::{BlockError, Blocks};
+use super::{Access, BlockError, Blocks};
 use crate::layout::BlockRef;
 use bytes::{Bytes, BytesMut};
 use quick_cache::Weighter;
+use quick_cache::sync::Cache;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Size limit of the pieces in memory, in bytes, and the estimated number of their blocks.
+/// Size limit of the pieces in memory, in bytes, and the estimated number of their windows.
 const MEMORY_BYTES: u64 = 64 << 20;
-const MEMORY_BLOCKS: usize = 256;
+const MEMORY_WINDOWS: usize = 256;
+/// A random read fetches the pieces in a window that begins and ends at multiples of so many bytes.
+const WINDOW_BYTES: u32 = 256 << 10;
+/// Most blocks that are remembered as withheld.
+const WITHHELD_MAX: usize = 16 << 10;
 
 /// Bytes of a block after their offsets, in order.
-pub(super) struct Pieces(Vec<(u32, Bytes)>);
+struct Pieces(Vec<(u32, Bytes)>);
+
+type Window = (BlockRef, Range<u32>);
 
 #[derive(Clone)]
-pub(super) struct ByPieces;
+struct ByPieces;
 
-impl Weighter<BlockRef, Arc<Pieces>> for ByPieces {
-    fn weight(&self, _: &BlockRef, pieces: &Arc<Pieces>) -> u64 {
+impl Weighter<Window, Arc<Pieces>> for ByPieces {
+    fn weight(&self, _: &Window, pieces: &Arc<Pieces>) -> u64 {
         pieces.0.iter().map(|piece| (size_of_val(piece) + piece.1.len()) as u64).sum()
     }
 }
 
-pub(super) type KnownPieces = quick_cache::sync::Cache<BlockRef, Arc<Pieces>, ByPieces>;
+pub(super) struct KnownPieces {
+    withheld: Cache<BlockRef, ()>,
+    windows: Cache<Window, Arc<Pieces>, ByPieces>,
+}
 
-pub(super) fn known() -> KnownPieces {
-    KnownPieces::with_weighter(MEMORY_BLOCKS, MEMORY_BYTES, ByPieces)
+impl KnownPieces {
+    pub fn new() -> KnownPieces {
+        KnownPieces { withheld: Cache::new(WITHHELD_MAX), windows: Cache::with_weighter(MEMORY_WINDOWS, MEMORY_BYTES, ByPieces) }
+    }
+
+    pub fn is_withheld(&self, block: &BlockRef) -> bool {
+        self.withheld.get(block).is_some()
+    }
 }
 
 impl Pieces {
@@ -53,22 +69,25 @@ impl Pieces {
 impl Blocks {
     pub(super) async fn read_pieces(
         &self,
-        block: BlockRef,
-        range: Range<u32>,
+        (block, range): (BlockRef, Range<u32>),
         needed: Vec<Range<u32>>,
+        access: Access,
     ) -> Result<Bytes, BlockError> {
+        self.pieces.withheld.insert(block, ());
+        let unit = if access == Access::Random { WINDOW_BYTES } else { block.key.size };
+        let window = (block, range.start / unit * unit..range.end.next_multiple_of(unit).min(block.key.size));
         let unfit = || BlockError::Failed("a node has sent other pieces of it than those that are needed".to_owned());
         let fetch = || async {
-            let (places, cut) = self.remote.pieces(&block, &needed).await?;
+            let (places, cut) = self.remote.pieces(&window, &needed).await?;
             let data = self.codec.decode_pieces(block.key, (block.stored_length, block.crc32c), cut, &places);
             Pieces::of((places, data.map_err(|error| BlockError::Failed(error.to_string()))?)).map(Arc::new).ok_or_else(unfit)
         };
-        if let Some(data) = self.pieces.get_or_insert_async(&block, fetch()).await?.assemble(&range, &needed) {
+        if let Some(data) = self.pieces.windows.get_or_insert_async(&window, fetch()).await?.assemble(&range, &needed) {
             return Ok(data);
         }
         // Further files of the pack have come into the token's directory since.
         let pieces = fetch().await?;
-        self.pieces.insert(block, pieces.clone());
+        self.pieces.windows.insert(window.clone(), pieces.clone());
         pieces.assemble(&range, &needed).ok_or_else(unfit)
     }
 }

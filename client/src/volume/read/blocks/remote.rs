@@ -79,13 +79,17 @@ impl Remote {
         self.fetch(block, Some(wanted)).await
     }
 
-    /// Fetches what the token may read of a block that is [`BlockError::Withheld`].
-    pub async fn pieces(&self, block: &BlockRef, needed: &[Range<u32>]) -> Result<(Vec<Range<u32>>, Bytes), BlockError> {
+    /// Fetches what the token may read in a window of a block that is [`BlockError::Withheld`].
+    pub async fn pieces(
+        &self,
+        of: &(BlockRef, Range<u32>),
+        needed: &[Range<u32>],
+    ) -> Result<(Vec<Range<u32>>, Bytes), BlockError> {
         let (known, mut missed) = (self.stores.in_order(), Missed::default());
         for (position, site) in Vec::from_iter(for_reading(&known)) {
-            match site.get_pieces(&*self.stores.keeper, block, needed).await {
+            match site.get_pieces(&*self.stores.keeper, of, needed).await {
                 Ok(pieces) => return Ok(pieces),
-                Err(error) => self.record_miss(&mut missed, (position, site), block, error),
+                Err(error) => self.record_miss(&mut missed, (position, site), &of.0, error),
             }
         }
         Err(missed.into_error())

@@ -35,6 +35,8 @@ use tokio::sync::watch;
 
 /// Pause after the cluster has named no chunk, or a merge has failed.
 const POLL_EVERY: Duration = Duration::from_secs(10);
+/// A leader names a pack only after it has seen for up to 40 s that the pack does not change.
+const TIDY_FOR: Duration = Duration::from_secs(60);
 /// How long a client leaves a slice alone of which it could save nothing. It also warns of failed salvages once in this time.
 const SALVAGE_AGAIN_AFTER: Duration = Duration::from_secs(600);
 /// Most blocks read at once; a merge of many blocks reads small ones. A limit below a writer's upload concurrency would let
@@ -144,6 +146,22 @@ impl Volume {
         Ok(merges)
     }
 
+    /// Merges and repacks in a zone, until it has had no such work for [`TIDY_FOR`].
+    #[boxed]
+    pub(crate) async fn tidy(&self, zone: ZoneId) {
+        let (mut uploader, mut worked) = (Uploader::default(), Instant::now());
+        while worked.elapsed() < TIDY_FOR {
+            match self
+                .merge_or_repack(zone, &mut uploader)
+                .await
+                .inspect_err(|error| tracing::debug!("a repack has failed: {error}"))
+            {
+                Ok(true) => worked = Instant::now(),
+                Ok(false) | Err(_) => tokio::time::sleep(POLL_EVERY).await,
+            }
+        }
+    }
+
     /// Does the next job of a zone. Returns whether one has succeeded.
     async fn merge_or_repack(&self, zone: ZoneId, uploader: &mut Uploader) -> Result<bool, FsError> {
         match self.next_merge(zone).await? {
@@ -179,7 +197,8 @@ impl Volume {
     async fn merge(&self, of: CrowdedChunk, uploads: Arc<Uploads>) -> Result<bool, FsError> {
         let CrowdedChunk { ino, chunk, since, .. } = of;
         let context = || format!("merge extents of chunk {chunk} of inode {ino}");
-        let views = match self.ask_primary(Query::Slices { ino, chunk }, context).await? {
+        let generation = self.session.generation();
+        let mut views = match self.ask_primary(Query::Slices { ino, chunk }, context).await? {
             QueryReply::Slices(views) => views,
             other => return Err(unexpected(&other, context())),
         };
@@ -188,9 +207,11 @@ impl Volume {
         let ranges = ranges.map_err(|error| FsError::io(format!("{}: {error}", context())))?;
         let Some(last) = views.get(run.end.saturating_sub(1)) else { return Ok(false) };
         let (first, last) = (views[run.start].order, last.order);
+        // What later extents hide becomes zeros, since a token for a directory cannot read it.
+        views[run.end..].iter_mut().for_each(|later| later.slice.id = SliceId::HOLE);
         let mut stream = SliceStream::new(self.session.zone_of(ino.0), uploads);
         for block in blocks(&ranges, self.record.block_size) {
-            match self.visible(&views[..run.end], &block).await {
+            match self.visible(&views, &block).await {
                 Ok(data) => stream.push(data).await?,
                 Err(error) => {
                     // No request has named this slice, and none will (law 17).
@@ -198,6 +219,11 @@ impl Volume {
                     return Err(FsError::io(format!("{}: {error}", context())));
                 }
             }
+        }
+        // A failover may have undone those later extents. From here on it would end the session that has the slice's id.
+        if self.session.generation() != generation {
+            stream.withdraw().await;
+            return Ok(false);
         }
         let op = |id, checksums| Op::Merge(Merge { ino, chunk, since, first, last, id, ranges, checksums });
         let is_merged = self.commit_copy(ino, stream, op, context).await?;

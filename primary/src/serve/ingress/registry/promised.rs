@@ -7,6 +7,7 @@ use farshore_meta::{Applied, Scope};
 use farshore_types::{Ino, LocalTime, LogIndex, SessionId};
 use farshore_wire::v1::{self, server_frame::Frame};
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 #[derive(Default)]
 pub(super) struct Promised {
@@ -48,6 +49,26 @@ pub(crate) struct Suspension<'a>(&'a ClientRegistry);
 impl Drop for Suspension<'_> {
     fn drop(&mut self) {
         self.0.inner().promised.suspensions.1 += 1;
+    }
+}
+
+/// While this exists, some directories get no promise.
+pub(crate) struct Closed {
+    registry: Arc<ClientRegistry>,
+    directories: Vec<Ino>,
+}
+
+impl Closed {
+    /// Whether no client trusts a promise for these directories any more.
+    pub fn is_clear(&self) -> bool {
+        self.registry.client_grantor(|grantor, now| !self.directories.iter().any(|directory| grantor.awaits(*directory, now)))
+    }
+}
+
+impl Drop for Closed {
+    fn drop(&mut self) {
+        let mut inner = self.registry.inner();
+        self.directories.iter().for_each(|directory| inner.promised.grantor.reopen(*directory));
     }
 }
 
@@ -170,6 +191,26 @@ impl ClientRegistry {
         } else {
             promised.early.push((session, client.connection, frame));
         }
+    }
+
+    /// Recalls the promises for these directories ahead of a change, which the session `by` makes.
+    pub(crate) fn close_directories(self: &Arc<Self>, directories: Vec<Ino>, by: Option<SessionId>) -> Closed {
+        let (mut inner, now) = (self.inner(), self.host.boot_us());
+        for directory in &directories {
+            let notices = inner.promised.grantor.close(*directory, by, now);
+            inner.notify(notices, now);
+        }
+        Closed { registry: self.clone(), directories }
+    }
+
+    /// In zone 0: lets another zone renew its promises, on the terms of [`Self::renew_promises`]. Returns whether it may.
+    pub(in crate::serve::ingress) fn lend_promises(&self, settled: u64) -> bool {
+        let promised = &mut self.inner().promised;
+        let may = promised.suspensions.0 == settled;
+        if may {
+            promised.grantor.lend(self.host.boot_us());
+        }
+        may
     }
 
     /// Recalls all promises, and gives none until the result is dropped.

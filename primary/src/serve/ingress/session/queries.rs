@@ -54,6 +54,7 @@ pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, queries: v1::Quer
             caching: if node.gives_promises() && asked.caching() != Caching::Guess { asked.caching() } else { Caching::None },
             connection,
             grant,
+            token: client.principal.token,
             tenure,
             actor,
         };

@@ -1,4 +1,7 @@
 //! Decodes a frame of requests, and hands them to the batcher together, so that they can share an entry.
+//!
+//! A request that may add a name which leads elsewhere is *parked* until no client trusts a promise for its directory, and the session's later
+//! requests wait behind it. Holding replies would not do, because any client could write through that name, in any zone (law 29).
 
 use super::{Admitted, check_length, invalid};
 use crate::node::Node;
@@ -10,9 +13,15 @@ use farshore_types::zone::PartOp;
 use farshore_types::{AnyOp, ExtendedOp, LogTime, Op, Sequence, SessionRequest};
 use farshore_wire::usage::Activity;
 use farshore_wire::v1::{self, Refused, hello::Kind, refused::Kind as Why};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, frame: v1::Requests) -> Result<(), Refused> {
+/// A stream is not read any further while so many of its requests are parked (law 27).
+pub(super) const PARKED_MAX: usize = 8192;
+
+pub(super) type Parked = VecDeque<Queued>;
+
+pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, frame: v1::Requests, parked: &mut Parked) -> Result<(), Refused> {
     if client.kind != Kind::Writer {
         return Err(refused(Why::ReadOnly, "this session may not write"));
     }
@@ -25,17 +34,28 @@ pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, frame: v1::Reques
             outlast_promises(node, client).await?;
         }
         written += all.iter().map(|queued| written_bytes(&queued.request.op)).sum::<u64>();
-        let places = node.ingress.requests.reserve_many(all.len()).await;
-        places
-            .map_err(|_| refused(Why::NotReady, "the node is stopping"))?
-            .zip(all)
-            .for_each(|(place, queued)| place.send(queued));
+        parked.extend(all);
+        pass_on(node, parked).await?;
     }
     node.registry.count(client.session, Activity { changes, written_bytes: written, ..Activity::default() }, 0);
     Ok(())
 }
 
-/// Waits until a name may lead into another zone (law 29).
+/// Hands the batcher those requests that need not wait any more.
+pub(super) async fn pass_on(node: &Node, parked: &mut Parked) -> Result<(), Refused> {
+    loop {
+        let is_clear = |queued: &&Queued| queued.closed.as_ref().is_none_or(|closed| closed.is_clear());
+        let count = parked.iter().take(MAX_ENTRY_REQUESTS).take_while(is_clear).count();
+        if count == 0 {
+            return Ok(());
+        }
+        let places =
+            node.ingress.requests.reserve_many(count).await.map_err(|_| refused(Why::NotReady, "the node is stopping"))?;
+        places.zip(parked.drain(..count)).for_each(|(place, queued)| place.send(queued));
+    }
+}
+
+/// Waits until a name may lead into another zone, as far as mirrors are concerned (law 34).
 async fn outlast_promises(node: &Node, client: &Admitted) -> Result<(), Refused> {
     let delay = node.junction_delay(client.tenure.rank)?;
     if delay.is_zero() {
@@ -47,14 +67,24 @@ async fn outlast_promises(node: &Node, client: &Admitted) -> Result<(), Refused>
 
 fn decoded(node: &Arc<Node>, client: &Admitted, request: &v1::Request, acknowledged: Sequence) -> Result<Queued, Refused> {
     check_length(request.op_bytes())?;
-    let (op, grant) = (request.decode_op().map_err(invalid)?, client.principal.grant);
+    let (mut op, grant) = (request.decode_op().map_err(invalid)?, client.principal.grant);
     if !matches!(op.basic(), Some(Op::Lock { .. })) {
         rights::check_writes(&grant)?;
     }
     node.state.check_version(op.since()).map_err(|error| refused(Why::Unsupported, error.to_string()))?;
+    if let (AnyOp::Basic(op @ (Op::Merge(_) | Op::ShareSlices { .. })), true) = (&mut op, grant.is_confined()) {
+        node.state.read(|kv| node.keep_hidden(kv, grant.root, op))?;
+    }
     let open = op.basic().filter(|_| request.open).map_or(Ok(false), |op| rights::may_open(node, &grant, op))?;
     let (sequence, at) = (Sequence(request.sequence), Some(LogTime(request.at_us)).filter(|at| at.0 > 0));
+    let passages = Vec::from_iter(op.effective().into_iter().flat_map(|op| op.passages()).flatten());
+    let mut closed = None;
+    if !passages.is_empty() {
+        node.check_grace()?;
+        closed = Some(node.registry.close_directories(passages, Some(client.session)));
+    }
     Ok(Queued {
+        closed,
         bytes: request.op_bytes(),
         open,
         grant,

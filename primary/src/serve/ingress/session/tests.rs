@@ -26,7 +26,7 @@ async fn law_11_only_a_leader_that_hears_a_majority_answers_a_renewal() {
         serve(&Arc::new(node), Caller::LOCAL, input, output).await;
         let sent: Vec<Out> = std::iter::from_fn(|| sent.try_recv().ok()?.frame).collect();
         assert!(matches!(sent[0], Out::Welcome(_)), "{sent:?}");
-        assert_eq!(sent.contains(&Out::Renewed(v1::Renewed {})), is_answered, "{sent:?}");
+        assert_eq!(sent.contains(&Out::Renewed(v1::Renewed::default())), is_answered, "{sent:?}");
     }
 }
 
@@ -60,7 +60,12 @@ async fn law_29_the_first_junction_waits_for_the_promises_of_clients_and_mirrors
         };
         let requests = vec![v1::Request::new(1, &AnyOp::Extended(ExtendedOp::Part(attach)))];
         let (expiry, node) = (node.host.boot_us() + KEPT_US, Arc::new(node));
-        handle(&node, &client, In::Requests(v1::Requests { acknowledged: 0, requests })).await.unwrap();
+        let mut parked = requests::Parked::new();
+        handle(&node, &client, In::Requests(v1::Requests { acknowledged: 0, requests }), &mut parked).await.unwrap();
+        while !parked.is_empty() {
+            node.host.sleep(Duration::from_millis(10)).await;
+            requests::pass_on(&node, &mut parked).await.unwrap();
+        }
         assert!(queued.try_recv().is_ok() && node.host.boot_us() >= expiry);
         assert_eq!(node.junction_delay(client.tenure.rank), Ok(Duration::ZERO), "later junctions do not wait");
     }

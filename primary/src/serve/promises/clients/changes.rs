@@ -4,7 +4,6 @@ use super::{ClientGrantor, Connection, Hold, Promise, Recall, keys_of};
 use crate::plant::{self, PromiseFault};
 use farshore_meta::{Applied, Scope};
 use farshore_types::{Ino, LocalTime, LogIndex, SessionId};
-use std::collections::BTreeSet;
 
 /// Most inodes that are kept for a silent client which may have opened them. It can lose further ones once they have no name (law 27).
 pub(super) const EXPOSED_MAX: usize = 1 << 16;
@@ -30,8 +29,6 @@ pub(crate) enum Notice {
 struct Change {
     index: LogIndex,
     by: SessionId,
-    /// Whether it opens new paths. Any client may write below them, where no promise is, and a holder would still find them missing.
-    holds_everybody: bool,
 }
 
 type Writer = Option<Change>;
@@ -44,12 +41,11 @@ impl ClientGrantor {
             return notices;
         }
         applied.changes.made.iter().for_each(|(directory, ino)| self.made(*directory, *ino, now));
-        let passages: BTreeSet<Ino> = applied.changes.passages.iter().map(|passage| passage.directory).collect();
         let awaited = applied.changes.scopes.iter().map(|(session, scope)| (Some(*session), *scope));
         let unawaited = applied.changes.unawaited.iter().filter(|_| !plant::has(PromiseFault::UnawaitedNotRecalled));
         for (by, scope) in awaited.chain(unawaited.map(|scope| (None, *scope))) {
             let (Scope::Changed { ino, directory } | Scope::Left { ino, directory }) = scope;
-            let writer = by.map(|by| Change { index: applied.index, by, holds_everybody: passages.contains(&ino) });
+            let writer = by.map(|by| Change { index: applied.index, by });
             self.changed(writer, (ino, directory), now, &mut notices);
             if matches!(scope, Scope::Left { .. }) {
                 self.moved(writer, ino, now, &mut notices);
@@ -100,6 +96,35 @@ impl ClientGrantor {
         }
     }
 
+    /// Recalls the promises for a directory ahead of a change, and gives none until [`Self::reopen`]. `by` makes that change.
+    pub fn close(&mut self, directory: Ino, by: Option<SessionId>, now: LocalTime) -> Vec<Notice> {
+        *self.closed.entry(directory).or_default() += 1;
+        let (mut notices, promised) =
+            (Vec::new(), Vec::from_iter(self.promises.range(keys_of(directory)).map(|((_, on), _)| *on)));
+        for connection in promised {
+            self.recall(directory, connection, &mut notices);
+        }
+        if notices.iter().any(|notice| matches!(notice, Notice::Recall { session, .. } if by.is_some_and(|by| by != *session))) {
+            self.busy.insert(directory, now);
+        }
+        notices
+    }
+
+    pub fn reopen(&mut self, directory: Ino) {
+        if let Some(count) = self.closed.remove(&directory).filter(|count| *count > 1) {
+            self.closed.insert(directory, count - 1);
+        }
+    }
+
+    /// Whether a client may still trust a recalled promise for a directory, or one that an earlier leader has given.
+    pub fn awaits(&self, directory: Ino, now: LocalTime) -> bool {
+        let is_trusted = |((_, connection), promise): (&(Ino, Connection), &Promise)| {
+            let table = &self.tables[connection];
+            table.terms.is_binding && !table.rests && matches!(promise, Promise::Recalling(recall) if Some(now) < recall.until)
+        };
+        self.awaits_unheard(now) || self.promises.range(keys_of(directory)).any(is_trusted)
+    }
+
     pub fn recall_all(&mut self) -> Vec<Notice> {
         let mut notices = Vec::new();
         for connection in self.tables.keys().copied().collect::<Vec<_>>() {
@@ -145,17 +170,11 @@ impl ClientGrantor {
 
     /// A client never waits for itself, because its recalls reach it before its replies.
     fn hold(&mut self, writer: Writer, connection: Connection, recall: Recall, now: LocalTime) {
-        let (Some(Change { index, by, holds_everybody }), Some(until), terms) =
-            (writer, recall.until, self.tables[&connection].terms)
-        else {
+        let (Some(Change { index, by }), Some(until), terms) = (writer, recall.until, self.tables[&connection].terms) else {
             return;
         };
-        if terms.is_binding
-            && (holds_everybody || by != terms.session)
-            && now < until
-            && !plant::has(PromiseFault::RecallNotAwaited)
-        {
-            let holds = self.holds.entry((!holds_everybody).then_some(by)).or_default();
+        if terms.is_binding && by != terms.session && now < until && !plant::has(PromiseFault::RecallNotAwaited) {
+            let holds = self.holds.entry(by).or_default();
             holds.entry((connection, recall.serial)).or_insert(Hold { index, since_us: now, until });
         }
     }

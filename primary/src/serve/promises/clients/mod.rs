@@ -93,13 +93,17 @@ pub(crate) struct ClientGrantor {
     ended: VecDeque<(LocalTime, Ino, Connection)>,
     /// Inodes that have changed under a promise whose recall is unanswered. The client may still find them there, and may have opened them.
     exposed: BTreeMap<(Ino, Connection), Recall>,
-    /// The holds of each writer, and with `None` those of all writers, by the holder's connection and the recall's serial.
-    holds: BTreeMap<Option<SessionId>, BTreeMap<(Connection, u64), Hold>>,
+    /// The holds of each writer, by the holder's connection and the recall's serial.
+    holds: BTreeMap<SessionId, BTreeMap<(Connection, u64), Hold>>,
+    /// The directories that get no promise, each with the number of changes that are on their way there.
+    closed: BTreeMap<Ino, u32>,
     /// When each directory was last changed that a client has lost to another.
     busy: BTreeMap<Ino, LocalTime>,
     barred_until: BTreeMap<SessionId, LocalTime>,
     /// The clients that may trust promises of an earlier leader, and until when.
     unheard: (BTreeSet<SessionId>, LocalTime),
+    /// Until then clients may trust promises that this zone has let the other zones renew.
+    lent_until: LocalTime,
     last_serial: u64,
 }
 
@@ -122,7 +126,8 @@ impl ClientGrantor {
         for (directory, ancestors) in wanted {
             let is_full = table.directories.len().max(table.ancestors.len()) >= CLIENT_PROMISES_MAX
                 || self.promises.len() + self.busy.len() >= ALL_PROMISES_MAX;
-            let is_busy = self.busy.get(&directory).is_some_and(|changed| now < changed + BUSY_US);
+            let is_busy =
+                self.closed.contains_key(&directory) || self.busy.get(&directory).is_some_and(|changed| now < changed + BUSY_US);
             let key = (directory, terms.connection);
             if !is_full && !is_busy && !matches!(self.promises.get(&key), Some(Promise::Recalling(_))) {
                 self.promises.insert(key, Promise::Given);
@@ -210,6 +215,12 @@ impl ClientGrantor {
     /// Makes all replies wait until these clients have returned, or their promises of an earlier leader have expired.
     pub fn begin_lead(&mut self, holders: BTreeSet<SessionId>, now: LocalTime) {
         self.unheard = (holders, now + KEPT_US);
+        self.lend(now);
+    }
+
+    /// Records that another zone may renew promises now.
+    pub fn lend(&mut self, now: LocalTime) {
+        self.lent_until = now + KEPT_US;
     }
 
     /// Ends the waits whose time is over.
@@ -243,15 +254,22 @@ impl ClientGrantor {
 
     /// Whether the session's reply of the entry `index` must wait.
     pub fn holds(&self, session: SessionId, index: LogIndex) -> bool {
-        let mut holds = [None, Some(session)].into_iter().filter_map(|of| self.holds.get(&of)).flatten();
-        let is_own = |connection| self.tables.get(connection).is_some_and(|table| table.terms.session == session);
-        !self.unheard.0.is_empty() || holds.any(|((connection, _), hold)| hold.index <= index && !is_own(connection))
+        !self.unheard.0.is_empty() || self.holds.get(&session).is_some_and(|holds| holds.values().any(|hold| hold.index <= index))
+    }
+
+    fn awaits_unheard(&self, now: LocalTime) -> bool {
+        !self.unheard.0.is_empty() && now < self.unheard.1
+    }
+
+    /// In zone 0: whether a client may trust a promise of another zone.
+    pub fn awaits_other_zones(&self, now: LocalTime) -> bool {
+        now < self.lent_until
     }
 
     /// Whether a client may trust a promise that was recalled, or that an earlier leader has given.
     pub fn awaits_anybody(&self, now: LocalTime) -> bool {
         let is_awaited = |table: &Table| !table.rests && now < table.expires_us && !table.recalls.is_empty();
-        (!self.unheard.0.is_empty() && now < self.unheard.1) || self.tables.values().any(is_awaited)
+        self.awaits_unheard(now) || self.tables.values().any(is_awaited)
     }
 
     /// The clients whose promises may have been valid at `since` or later.

@@ -1,5 +1,5 @@
 use super::*;
-use farshore_meta::{Applied, Changes, Passage, Scope};
+use farshore_meta::{Applied, Changes, Scope};
 
 const READER: SessionId = SessionId([1; 16]);
 const WRITER: SessionId = SessionId([2; 16]);
@@ -141,14 +141,22 @@ fn law_27_a_client_has_a_bounded_table_which_ends_with_its_session() {
 }
 
 #[test]
-fn law_29_a_new_subdirectory_holds_all_writers_because_any_may_write_below_it() {
-    let link = Passage { directory: DIR, subdirectory: None };
-    for (by, passages) in [(WRITER, vec![]), (WRITER, vec![link]), (READER, vec![link])] {
-        let (mut grantor, is_held) = (promised(TERMS), !passages.is_empty());
-        let scopes = vec![(by, Scope::Changed { ino: DIR, directory: DIR })];
-        apply(&mut grantor, Changes { scopes, passages, ..Changes::default() }, 1);
-        assert_eq!([WRITER, OTHER, READER].map(|session| grantor.holds(session, INDEX)), [true, is_held, false]);
+fn law_29_a_closed_directory_awaits_its_holders_holds_no_reply_and_is_promised_only_after_its_last_change() {
+    let mut grantor = promised(TERMS);
+    assert!(recalls(&grantor.close(DIR, None, 1)) && !recalls(&grantor.close(DIR, None, 1)));
+    assert_eq!(
+        [(DIR, KEPT_US - 1), (DIR, KEPT_US), (ELSEWHERE, 1)].map(|(ino, now)| grantor.awaits(ino, now)),
+        [true, false, false]
+    );
+    assert!(!grantor.holds(OTHER, INDEX));
+    obey(&mut grantor, 2);
+    assert!(!grantor.awaits(DIR, 2));
+    for given in [vec![], vec![DIR]] {
+        grantor.reopen(DIR);
+        assert_eq!(ask(&mut grantor, TERMS, 3), Some(given));
     }
+    grantor.begin_lead([OTHER].into(), 10);
+    assert!(grantor.awaits(ELSEWHERE, KEPT_US) && !grantor.awaits(ELSEWHERE, KEPT_US + 10));
 }
 
 #[test]
