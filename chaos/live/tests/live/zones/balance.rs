@@ -20,7 +20,7 @@ const EVEN_WITHIN: Duration = Duration::from_secs(240);
 fn the_balancer_spreads_the_load_of_zone_0_by_itself_but_for_a_pinned_tree_and_then_rests() {
     fuse::require_fuse();
     let world = four_zones();
-    let mount = world.mount(MountSpec { within: Some(30 * SOON), ..MountSpec::default() });
+    let mount = world.mount(MountSpec { flags: &["--metadata-cache", "0"], within: Some(30 * SOON), ..MountSpec::default() });
     let run = |line: &str| world.operate(PRIMARY, &format!("{line} --json")).done().json();
     let files = ["a", "b", "c", "d"].map(|name| mount.join(format!("jobs/{name}/file")));
     for file in &files {
@@ -31,7 +31,7 @@ fn the_balancer_spreads_the_load_of_zone_0_by_itself_but_for_a_pinned_tree_and_t
     run("zone pin demo:/jobs --to 0");
     run("zone pin demo:/jobs/a --to 0");
     std::thread::scope(|scope| {
-        // Each open asks the file's zone. Several readers depend less on how long its answer takes.
+        // Without promises, each open asks the file's zone. Several readers depend less on how long its answer takes.
         let start_reader = |first: usize| {
             let ((reading, ended), files) = (channel::<()>(), &files);
             scope.spawn(move || {
