@@ -65,7 +65,8 @@ fn with_volume(before: &Topology, new: &NewVolume) -> Result<Topology, Error> {
     edited(before, &new.name, Some(table))
 }
 
-/// Gives a volume the audit log and the backup that the first one has. The backup goes to those of its regions that the volume uses.
+/// Gives a volume the audit log and the backup that the first one has, and its refusal of packs. The backup goes to those of its regions that
+/// the volume uses.
 fn with_records_of_first(before: &Topology, volume: &str) -> Result<Topology, Error> {
     let (first, uses) = (&before.volumes()[0], |region: &str| before.volume(volume).is_some_and(|it| it.uses(region)));
     let to = Array::from_iter(first.backup.iter().flat_map(|backup| &backup.to).filter(|region| uses(region)));
@@ -74,6 +75,9 @@ fn with_records_of_first(before: &Topology, volume: &str) -> Result<Topology, Er
             if let Some(table) = document["volume"][&first.name].get(key).cloned().and_then(|table| table.into_value().ok()) {
                 document["volume"][volume][key] = value(table);
             }
+        }
+        if before.packing(&first.name) == Some(false) {
+            document["volume"][volume]["packing"] = value(false);
         }
         if !to.is_empty() {
             document["volume"][volume]["backup"]["to"] = value(to);
