@@ -63,6 +63,11 @@ impl PartSums {
         times(zeros(self.size - before.len() as u64 * part_bytes), start) ^ last
     }
 
+    /// Whether they belong to an object of this length and checksum, so that its reader can trust them.
+    pub fn are_of(&self, size: u32, crc32c: u32) -> bool {
+        self.size == u64::from(size) && self.crc32c() == crc32c
+    }
+
     /// The bytes of all parts that `range` touches. It must lie inside the object.
     pub fn covering(&self, range: &Range<u64>) -> Range<u64> {
         covering(self.size, range)

@@ -36,7 +36,7 @@ impl Wanted {
     pub fn verify(&self, block: &BlockRef, data: &[u8], sums: Option<PartSums>) -> Option<bool> {
         let is_right = match &self.piece {
             Piece::Parts => {
-                let sums = sums.filter(|sums| sums.size() == u64::from(block.stored_length) && sums.crc32c() == block.crc32c)?;
+                let sums = sums.filter(|sums| sums.are_of(block.stored_length, block.crc32c))?;
                 sums.verify(self.bytes.start.into(), data)
             }
             Piece::Trailer { is_encrypted } => block.frames(*is_encrypted, data).is_some(),

@@ -83,7 +83,7 @@ async fn cut_from_parts(
         Err(BucketError::Other { .. }) => return Ok(None),
         answer => answer?,
     };
-    let fits = |sums: PartSums| sums.size() == size && sums.crc32c() == crc32c && sums.verify(parts.start, &data);
+    let fits = |sums: PartSums| sums.are_of(block.size, crc32c) && sums.verify(parts.start, &data);
     let is_verified = data.len() as u64 == parts.end - parts.start && meta.parts.is_some_and(fits);
     let shifted = pieces.iter().map(|piece| piece.start - parts.start as u32..piece.end - parts.start as u32);
     Ok(is_verified.then(|| farshore_codec::joined(&data, shifted)))

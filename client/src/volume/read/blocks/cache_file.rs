@@ -51,7 +51,7 @@ fn footer(key: &BlockKey, crc32c: u32, parts: &PartSums) -> Vec<u8> {
 /// Writes the file of a block.
 pub(super) fn write(file: &mut File, block: &BlockRef, data: &[u8]) -> io::Result<()> {
     let parts = PartSums::of(data);
-    let is_block = parts.size() == u64::from(block.key.size) && parts.crc32c() == block.crc32c;
+    let is_block = parts.are_of(block.key.size, block.crc32c);
     assert!(is_block, "only verified blocks are cached");
     file.write_all(data)?;
     file.write_all(&footer(&block.key, block.crc32c, &parts))
