@@ -18,7 +18,7 @@ pub struct SharedLog {
     own: ClusterId,
     consensus: Arc<dyn Consensus>,
     state: State,
-    pub(crate) host: SharedHost,
+    host: SharedHost,
     pub(crate) link: Link,
     pub(crate) shown: crate::serve::shown::ShownLately,
     /// The time of the last entry, in microseconds.

@@ -50,7 +50,7 @@ impl Errand {
     }
 
     async fn shown(&self, slice: SliceId, (root, token): (Ino, Option<TokenId>), wanted: Range<u32>) -> Done<Vec<Range<u32>>> {
-        let mut bytes = token.map_or(Vec::new(), |token| self.log.shown.of(token, slice, &wanted, self.log.host.boot_us()));
+        let mut bytes = token.map_or(Vec::new(), |token| self.log.shown.of(token, slice, &wanted, self.log.link.host.boot_us()));
         let mut lacking = Uncovered::new(wanted.clone());
         bytes.iter().for_each(|shown| drop(lacking.cover(shown.clone())));
         if lacking.is_empty() {

@@ -21,7 +21,7 @@ use std::time::Duration;
 const LEFT_US: u64 = 3_000_000;
 /// Most entries that are searched for such sessions. With more entries in that time, the leader waits for every mirror.
 const SEARCHED_ENTRIES_MAX: usize = 1 << 16;
-/// The pause between two looks whether the promises of clients have ended.
+/// The pause between two looks whether promises have ended. Most end by an answer, but some by their time, for which nothing wakes a waiter.
 pub(super) const POLL: Duration = Duration::from_millis(2);
 
 impl Node {

@@ -124,6 +124,16 @@ impl Grantor {
         is_covered
     }
 
+    /// Recalls the promises for a directory ahead of a name that may lead anywhere, also that of the writer's own region.
+    pub fn withdraw(&mut self, directory: Ino, now: LocalTime) {
+        self.tables.values_mut().for_each(|table| table.withdraw_ahead(directory, now));
+    }
+
+    /// Whether such a name must still wait. A mirror that does not answer loses its promises within [`LATE_US`] and [`KEPT_US`].
+    pub fn awaits(&self, directory: Ino) -> bool {
+        self.tables.values().any(|table| table.awaits(directory))
+    }
+
     /// The mirror for which a reply of the entry `index` must wait, if there is one. A client with `reads_at` waits for that mirror itself.
     pub fn blocker(&mut self, session: SessionId, reads_at: Option<ClusterId>, index: LogIndex) -> Option<ClusterId> {
         let mut blocker = None;

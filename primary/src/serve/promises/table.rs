@@ -35,6 +35,8 @@ pub(super) struct Table {
     /// Recalls that are not sent yet, and those that are, by their serial.
     unsent: Vec<Ino>,
     sent: VecDeque<(u64, Vec<Ino>)>,
+    /// The recalls for which a request waits, each with the time since which it does.
+    awaited: BTreeMap<Ino, LocalTime>,
     /// When another region last changed each directory that has lost its promise.
     busy: BTreeMap<Ino, LocalTime>,
     /// Inodes that have left a promised directory, by an entry that the mirror has not applied. The mirror still finds them there.
@@ -78,9 +80,9 @@ impl Table {
                 self.unseen.insert(new, (promised, until));
                 continue;
             }
-            // A link or a moved directory may lead anywhere. So that everybody waits only once, even the mirror's own region loses its promise.
+            // A link or a moved directory may lead anywhere. It gets here only if its request was checked against a state that has changed since.
             self.hold(None, index, now);
-            self.changed(index, Scope::Changed { ino: promised, directory: promised }, false, now);
+            self.withdraw(promised, now);
         }
         is_covered
     }
@@ -96,9 +98,8 @@ impl Table {
             }
             Scope::Changed { ino, directory } => {
                 let is_promised = self.promises.contains_key(&directory);
-                if !is_own && (is_promised || self.busy.contains_key(&directory)) {
-                    self.busy.insert(directory, now);
-                    self.recall(directory);
+                if !is_own {
+                    self.withdraw(directory, now);
                 }
                 let is_covered = is_promised || self.moved.contains_key(&ino) || self.unseen.contains_key(&directory);
                 is_covered && !(is_own && plant::has(PromiseFault::OwnRepeatNotHeld))
@@ -106,7 +107,24 @@ impl Table {
         }
     }
 
-    fn recall(&mut self, directory: Ino) {
+    /// Whether the mirror may still take a new name of the directory for missing, although [`Self::withdraw_ahead`] was called.
+    pub fn awaits(&self, directory: Ino) -> bool {
+        self.promises.get(&directory) == Some(&Promise::Recalling) || self.unseen.contains_key(&directory)
+    }
+
+    /// As [`Self::withdraw`], for a request that waits for the answer. That wait has the same bound as a hold.
+    pub fn withdraw_ahead(&mut self, directory: Ino, now: LocalTime) {
+        self.withdraw(directory, now);
+        if self.promises.contains_key(&directory) {
+            self.awaited.entry(directory).or_insert(now);
+        }
+    }
+
+    /// Recalls the promise for a directory, and gives none while it is busy.
+    fn withdraw(&mut self, directory: Ino, now: LocalTime) {
+        if self.promises.contains_key(&directory) || self.busy.contains_key(&directory) {
+            self.busy.insert(directory, now);
+        }
         if let Some(promise @ Promise::GivenAt(_)) = self.promises.get_mut(&directory) {
             *promise = Promise::Recalling;
             self.unsent.push(directory);
@@ -129,9 +147,10 @@ impl Table {
         self.holds.remove(&Some(session));
     }
 
-    /// The age of the oldest hold in microseconds; 0 if there is none.
+    /// The age of the oldest hold or awaited recall in microseconds; 0 if there is none.
     pub fn longest_wait(&self, now: LocalTime) -> u64 {
-        self.holds.values().filter_map(VecDeque::front).map(|hold| now.saturating_sub(hold.since_us)).max().unwrap_or(0)
+        let held = self.holds.values().filter_map(VecDeque::front).map(|hold| &hold.since_us);
+        held.chain(self.awaited.values()).map(|since| now.saturating_sub(*since)).max().unwrap_or(0)
     }
 
     /// Ends the holds of the entries that the mirror has applied.
@@ -158,6 +177,7 @@ impl Table {
         let count = self.sent.iter().take_while(|(sent, _)| *sent <= serial).count();
         for directory in self.sent.drain(..count).flat_map(|(_, directories)| directories) {
             self.promises.remove(&directory);
+            self.awaited.remove(&directory);
         }
     }
 

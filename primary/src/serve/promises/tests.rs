@@ -135,7 +135,7 @@ fn law_34_writers_below_a_new_directory_wait_until_the_mirror_has_it_and_no_othe
 }
 
 #[test]
-fn law_34_everybody_waits_once_for_a_link_or_a_moved_directory() {
+fn law_34_everybody_waits_once_for_a_link_or_a_moved_directory_that_no_recall_has_preceded() {
     for (by, subdirectory) in [(ALICE, None), (FAR, None), (FAR, Some(OTHER))] {
         let (mut pair, passage) = (Pair::with_promise(), Passage { directory: DIR, subdirectory });
         pair.passage(by, passage, false);
@@ -144,6 +144,15 @@ fn law_34_everybody_waits_once_for_a_link_or_a_moved_directory() {
         pair.passage(by, passage, false);
         assert!(pair.write(BOB, OTHER).is_none() && !pair.is_promised());
     }
+}
+
+#[test]
+fn law_39_a_link_waits_no_longer_than_a_reply_for_a_mirror_that_renews_and_never_obeys() {
+    let mut pair = Pair::with_promise();
+    pair.grantor.withdraw(DIR, 0);
+    assert!(pair.grantor.awaits(DIR) && !pair.grantor.awaits(OTHER));
+    pair.pass_renewing(LATE_US + KEPT_US + RENEW_US);
+    assert!(!pair.grantor.awaits(DIR));
 }
 
 #[test]

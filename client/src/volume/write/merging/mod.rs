@@ -146,7 +146,7 @@ impl Volume {
         Ok(merges)
     }
 
-    /// Merges and repacks in a zone, until it has had no such work for [`TIDY_FOR`].
+    /// Merges and repacks in a zone, until it has had no such work for [`TIDY_FOR`]. A leader hands out work only to those who ask, so it polls.
     #[boxed]
     pub(crate) async fn tidy(&self, zone: ZoneId) {
         let (mut uploader, mut worked) = (Uploader::default(), Instant::now());

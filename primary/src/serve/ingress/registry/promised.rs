@@ -56,12 +56,24 @@ impl Drop for Suspension<'_> {
 pub(crate) struct Closed {
     registry: Arc<ClientRegistry>,
     directories: Vec<Ino>,
+    awaits_mirrors: bool,
 }
 
 impl Closed {
-    /// Whether no client trusts a promise for these directories any more.
+    /// Recalls the mirrors' promises too (law 34).
+    pub fn for_mirrors(mut self) -> Closed {
+        self.registry.grantor(|grantor, now| self.directories.iter().for_each(|directory| grantor.withdraw(*directory, now)));
+        self.registry.far_news.notify_waiters();
+        self.awaits_mirrors = true;
+        self
+    }
+
+    /// Whether nobody trusts a recalled promise for these directories any more.
     pub fn is_clear(&self) -> bool {
-        self.registry.client_grantor(|grantor, now| !self.directories.iter().any(|directory| grantor.awaits(*directory, now)))
+        self.directories.iter().all(|&directory| {
+            !(self.registry.client_grantor(|grantor, now| grantor.awaits(directory, now))
+                || self.awaits_mirrors && self.registry.grantor(|grantor, _| grantor.awaits(directory)))
+        })
     }
 }
 
@@ -200,7 +212,7 @@ impl ClientRegistry {
             let notices = inner.promised.grantor.close(*directory, by, now);
             inner.notify(notices, now);
         }
-        Closed { registry: self.clone(), directories }
+        Closed { registry: self.clone(), directories, awaits_mirrors: false }
     }
 
     /// In zone 0: lets another zone renew its promises, on the terms of [`Self::renew_promises`]. Returns whether it may.

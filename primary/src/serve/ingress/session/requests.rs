@@ -2,15 +2,20 @@
 //!
 //! A request that may add a name which leads elsewhere is *parked* until no client trusts a promise for its directory, and the session's later
 //! requests wait behind it. Holding replies would not do, because any client could write through that name, in any zone (law 29).
+//! A link or a renamed directory also waits for the mirrors' promises. What lies below a new directory is known, so that need not (law 34).
 
 use super::{Admitted, check_length, invalid};
 use crate::node::Node;
 use crate::serve::ingress::batcher::Queued;
 use crate::serve::ingress::refuse::refused;
+use crate::serve::ingress::registry::Closed;
 use crate::serve::ingress::{admission, rights};
 use farshore_meta::MAX_ENTRY_REQUESTS;
+use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::zone::PartOp;
-use farshore_types::{AnyOp, ExtendedOp, LogTime, Op, Sequence, SessionRequest};
+use farshore_types::{
+    AnyOp, ExtendedOp, LogTime, NewNode, NodeKind, Op, Query, QueryReply, RenameMode, Sequence, SessionRequest,
+};
 use farshore_wire::usage::Activity;
 use farshore_wire::v1::{self, Refused, hello::Kind, refused::Kind as Why};
 use std::collections::VecDeque;
@@ -28,12 +33,11 @@ pub(super) async fn queue(node: &Arc<Node>, client: &Admitted, frame: v1::Reques
     admission::check_gate(node, client.tenure)?;
     let (changes, mut written) = (frame.requests.len() as u64, 0);
     for requests in frame.requests.chunks(MAX_ENTRY_REQUESTS) {
-        let decoded = requests.iter().map(|request| decoded(node, client, request, Sequence(frame.acknowledged)));
+        let decoded = requests.iter().map(|request| decoded(node, client, request, Sequence(frame.acknowledged), &mut written));
         let all = decoded.collect::<Result<Vec<Queued>, Refused>>()?;
         if all.iter().any(|queued| matches!(queued.request.op, AnyOp::Extended(ExtendedOp::Part(PartOp::Attach { .. })))) {
             outlast_promises(node, client).await?;
         }
-        written += all.iter().map(|queued| written_bytes(&queued.request.op)).sum::<u64>();
         parked.extend(all);
         pass_on(node, parked).await?;
     }
@@ -65,7 +69,14 @@ async fn outlast_promises(node: &Node, client: &Admitted) -> Result<(), Refused>
     if node.state.tenure()? == client.tenure { admission::check_gate(node, client.tenure) } else { Err(admission::changed()) }
 }
 
-fn decoded(node: &Arc<Node>, client: &Admitted, request: &v1::Request, acknowledged: Sequence) -> Result<Queued, Refused> {
+/// Adds the bytes that the request writes to `written`.
+fn decoded(
+    node: &Arc<Node>,
+    client: &Admitted,
+    request: &v1::Request,
+    acknowledged: Sequence,
+    written: &mut u64,
+) -> Result<Queued, Refused> {
     check_length(request.op_bytes())?;
     let (mut op, grant) = (request.decode_op().map_err(invalid)?, client.principal.grant);
     if !matches!(op.basic(), Some(Op::Lock { .. })) {
@@ -77,12 +88,13 @@ fn decoded(node: &Arc<Node>, client: &Admitted, request: &v1::Request, acknowled
     }
     let open = op.basic().filter(|_| request.open).map_or(Ok(false), |op| rights::may_open(node, &grant, op))?;
     let (sequence, at) = (Sequence(request.sequence), Some(LogTime(request.at_us)).filter(|at| at.0 > 0));
-    let passages = Vec::from_iter(op.effective().into_iter().flat_map(|op| op.passages()).flatten());
-    let mut closed = None;
-    if !passages.is_empty() {
-        node.check_grace()?;
-        closed = Some(node.registry.close_directories(passages, Some(client.session)));
-    }
+    let closed = match op.effective() {
+        Some(effective) => {
+            *written += written_bytes(&effective);
+            close_passages(node, client, &effective)?
+        }
+        None => None,
+    };
     Ok(Queued {
         closed,
         bytes: request.op_bytes(),
@@ -94,12 +106,35 @@ fn decoded(node: &Arc<Node>, client: &Admitted, request: &v1::Request, acknowled
     })
 }
 
-fn written_bytes(op: &AnyOp) -> u64 {
-    match op.effective().as_deref() {
-        Some(Op::CommitSlices { slices, .. } | Op::CommitStaged { slices, .. } | Op::AppendSlices { slices, .. }) => {
+fn close_passages(node: &Node, client: &Admitted, op: &Op) -> Result<Option<Closed>, Refused> {
+    let passages = Vec::from_iter(op.passages().into_iter().flatten());
+    if passages.is_empty() {
+        return Ok(None);
+    }
+    node.check_grace()?;
+    let closed = node.registry.close_directories(passages, Some(client.session));
+    let has_mirrors = node.registry.grantor(|grantor, _| !grantor.is_idle());
+    Ok(Some(if has_mirrors && node.state.read(|kv| may_lead_anywhere(kv, op))? { closed.for_mirrors() } else { closed }))
+}
+
+/// For an operation that has passages.
+fn may_lead_anywhere(kv: &dyn KvRead, op: &Op) -> Result<bool, StorageError> {
+    Ok(match op {
+        Op::Make { node, .. } | Op::MakeAs { node, .. } => *node != NewNode::Directory,
+        Op::Rename { parent, name, mode, .. } if *mode != RenameMode::Exchange => {
+            let renamed = farshore_meta::query(kv, &Query::Lookup { parent: *parent, name: name.clone() })?;
+            matches!(renamed, Ok(QueryReply::Attr(attr)) if attr.kind != NodeKind::File || attr.nlink > 1)
+        }
+        _ => true,
+    })
+}
+
+fn written_bytes(op: &Op) -> u64 {
+    match op {
+        Op::CommitSlices { slices, .. } | Op::CommitStaged { slices, .. } | Op::AppendSlices { slices, .. } => {
             slices.iter().map(|new| u64::from(new.size)).sum()
         }
-        Some(Op::CommitAppend { slice, .. }) => u64::from(slice.size),
+        Op::CommitAppend { slice, .. } => u64::from(slice.size),
         _ => 0,
     }
 }
