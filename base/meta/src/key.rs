@@ -191,6 +191,7 @@ pub(crate) fn since(key: &[u8]) -> u32 {
         Some(&(SNAPSHOT_TAG | KEPT_TAG | SNAPSHOT_WORK_TAG)) => farshore_types::snapshot::SNAPSHOTS_SINCE,
         Some(&(XATTR_TAG | IMPORTED_TAG)) => XATTRS_SINCE,
         Some(&REPAIRED_TAG) => 2,
+        Some(&MOVE_TAG) if key.get(1) >= Some(&(crate::move_rows::Row::Carry as u8)) => farshore_types::zone::CARRIES_SINCE,
         Some(&(ZONE_TAG | PART_TAG | MOVE_TAG)) => farshore_types::zone::ZONES_SINCE,
         Some(&LOAD_TAG) => farshore_types::load::LOADS_SINCE,
         Some(&REMOVED_LINK_TAG) => farshore_types::trash::REMOVED_LINKS_SINCE,

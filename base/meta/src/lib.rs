@@ -94,7 +94,9 @@ pub use moves::places::{
     Place, Subdirectories, arrived_at, changed_at, elsewhere, forward_of, place_of, subdirectories, top_above,
 };
 pub use moves::samples::{Way, inode_count, sample_inodes, way_to};
-pub use moves::{Prepared, Visit, is_balancing, last_transfer, moves, open_transfer, prepared, visits};
+pub use moves::{
+    Prepared, Visit, frozen_directories, has_ready_carry, is_balancing, last_transfer, moves, open_transfer, prepared, visits,
+};
 pub use packs::{pack_page, packs_to_repack, sparse_pack};
 pub use parts::{PartRole, abandoned_holds, has_junction, is_pinned, parts, spans_zones};
 pub use paths::{LastPaths, MAX_PATH_BYTES, PathPage, all_paths, path_of, resolve, resolve_below, resolve_in_zone};

@@ -24,6 +24,8 @@ pub(crate) enum Row {
     Taken,
     Balancing,
     TakenEarly,
+    Carry,
+    Ready,
 }
 
 impl Row {

@@ -99,6 +99,9 @@ impl ReverseReplay {
             SharedBody::Control(Control::CloseSession { session }) => drop(self.closed.insert(*session)),
             SharedBody::Control(_) => {}
             SharedBody::Batch(requests) => {
+                if requests.iter().any(|request| request.op.is_carry()) {
+                    records.extend(self.arrivals(kv, &images)?);
+                }
                 let requests: Vec<_> = requests.iter().filter_map(|request| Some((request, listed_as(&request.op)?))).collect();
                 let sizes = slice_sizes(&images, requests.iter().map(|(_, op)| &**op))?;
                 for (request, op) in &requests {
@@ -139,8 +142,9 @@ impl ReverseReplay {
             return Ok(attr.version == self.next);
         }
         let key = key::inode(attr.ino);
-        let before = images.iter().find(|image| image.key == &*key).and_then(|image| image.value);
-        before.map_or(Ok(false), |row| Ok(decode::<Inode>(&key, row)?.shown_version() < attr.version))
+        let Some(before) = images.iter().find(|image| image.key == &*key) else { return Ok(false) };
+        // Without a row before, a carry has brought the file in this entry.
+        before.value.map_or(Ok(true), |row| Ok(decode::<Inode>(&key, row)?.shown_version() < attr.version))
     }
 
     /// The paths that the junctions had before the entries passed, and what transfers have made of them. Another zone may have lost something

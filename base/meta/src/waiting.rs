@@ -87,6 +87,10 @@ pub fn premise_holds(kv: &dyn KvRead, session: SessionId, top: Ino, premise: &Pr
             hold.and_then(|hold| hold.seal).is_some_and(|seal| seal.parent == *parent)
         }
         Premise::Junction { exists, .. } => has_junction(kv, top)? == *exists,
+        Premise::Carried(_) => false,
     };
-    Ok(holds && waiting.and_then(|request| request.premise).is_none_or(|(other, _)| other != top))
+    Ok(holds
+        && waiting
+            .and_then(|request| request.premise)
+            .is_none_or(|(other, of)| other != top || matches!(of, Premise::Carried(_))))
 }

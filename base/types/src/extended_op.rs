@@ -3,7 +3,7 @@
 //! The order of the variants is part of the persisted and wire formats: append, never reorder.
 
 use crate::pack::{PACKS_SINCE, PackedWrite, Repack};
-use crate::zone::{PartOp, ZONES_SINCE};
+use crate::zone::PartOp;
 use crate::{Grant, Ino, Op, Uuid};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -68,7 +68,7 @@ impl ExtendedOp {
             | ExtendedOp::Repack(_)
             | ExtendedOp::WritePacked(_) => PACKS_SINCE,
             ExtendedOp::LeaseAhead { .. } => LEASES_AHEAD_SINCE,
-            ExtendedOp::Part(_) => ZONES_SINCE,
+            ExtendedOp::Part(step) => step.since(),
             ExtendedOp::AsOwner { .. } => 4,
         }
     }

@@ -36,6 +36,7 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
              A mirror keeps its recovery point while it catches up from snapshots. \
              A scrub goes on where it was after a restart or an election, and archived blocks are told from missing ones. \
              A file can be copied and cloned any number of times. \
+             A file can be renamed between large directories of two zones. \
              A mirror's recovery point keeps moving while a file is overwritten faster than it is copied.",
         ),
         _ => None,
@@ -116,7 +117,7 @@ impl Control {
             Control::Snapshot(_) => crate::snapshot::SNAPSHOTS_SINCE,
             Control::TrashDays(_) | Control::ExpireTrash { .. } | Control::EmptyTrash => crate::trash::TRASH_SINCE,
             Control::SetTime(_) => SET_TIME_SINCE,
-            Control::Zone(_) => crate::zone::ZONES_SINCE,
+            Control::Zone(change) => change.since(),
             Control::EvictTrash(_) => crate::trash::EVICTIONS_SINCE,
         }
     }

@@ -41,6 +41,7 @@ impl Errand {
     pub(super) async fn confirm(self, request: WaitingRequest) -> Done {
         let WaitingRequest { session, since, premise: Some((top, premise)), .. } = request else { return Ok(()) };
         let zone = match premise {
+            Premise::Carried(carry) => return Box::pin(self.carry((session, since), carry)).await,
             Premise::Junction { above, .. } => above,
             _ => self.locate(self.header.zone(), top, Ino::ROOT).await?.map_or(self.header.zone(), |found| found.zone),
         };

@@ -55,6 +55,8 @@ fn check_of(op: &AnyOp) -> Option<Check> {
         AnyOp::Basic(Op::Journal { journal, action: JournalAction::Apply { .. } })
         | AnyOp::Extended(ExtendedOp::Apply { journal, .. }) => Some(*journal),
         AnyOp::Extended(ExtendedOp::Part(PartOp::MakeTop { .. } | PartOp::Clone(_))) => return Some(Check { journal: None }),
+        // It commits a transfer, which cannot be taken back, so it checks its growth beforehand.
+        AnyOp::Extended(ExtendedOp::Part(PartOp::Carry(_))) => return None,
         _ => None,
     };
     match *op.effective()? {
@@ -83,20 +85,31 @@ impl Apply<'_> {
         let value = done?;
         let recent = self.txn.take_recent();
         let deltas = Deltas::of(&self.txn, &self.header, &recent, phase)?;
-        if let Some(Excess { target, room, growth }) = self.exceeded(&deltas, check)? {
+        if let Some(excess) = self.exceeded(deltas.growth(), check)? {
             self.take_back(recent)?;
             self.roll_back(savepoint);
-            if room == Room::Elsewhere {
-                self.wait_for_room(target, growth)?;
-            }
-            // The room that is missing may be reserved, and then the next attempt can have it.
-            self.recall_reservations(target)?;
-            let has_given_up = room == Room::Elsewhere;
-            self.changes.refusals.extend(self.session.map(|session| QuotaRefusal { session, target, has_given_up }));
-            return Err(target.refusal().into());
+            return self.refuse_excess(excess);
         }
         self.store_usage(&deltas)?;
         Ok(value)
+    }
+
+    /// Waits or fails unless this zone's shares have room for this growth.
+    pub(super) fn require_room(&mut self, growth: &[(QuotaTarget, Amount)]) -> Result<(), Fail> {
+        self.settle_usage()?;
+        self.exceeded(growth.iter().copied(), Check { journal: None })?.map_or(Ok(()), |excess| self.refuse_excess(excess))
+    }
+
+    /// Always fails.
+    fn refuse_excess<T>(&mut self, Excess { target, room, growth }: Excess) -> Result<T, Fail> {
+        if room == Room::Elsewhere {
+            self.wait_for_room(target, growth)?;
+        }
+        // The room that is missing may be reserved, and then the next attempt can have it.
+        self.recall_reservations(target)?;
+        let has_given_up = room == Room::Elsewhere;
+        self.changes.refusals.extend(self.session.map(|session| QuotaRefusal { session, target, has_given_up }));
+        Err(target.refusal().into())
     }
 
     fn take_back(&mut self, recent: Recent) -> Result<(), StorageError> {
@@ -112,10 +125,10 @@ impl Apply<'_> {
 
     /// If all quotas have room for these changes, it takes them from the journal's reservation, or recalls the reservations if room gets
     /// short.
-    fn exceeded(&mut self, deltas: &Deltas, check: Check) -> Result<Option<Excess>, Fail> {
+    fn exceeded(&mut self, growths: impl Iterator<Item = (QuotaTarget, Amount)>, check: Check) -> Result<Option<Excess>, Fail> {
         let (mut all, mut exceeded, mut short) = (BTreeMap::new(), None, Vec::new());
         let since = self.waiting_request()?.since;
-        for (target, growth) in deltas.growth() {
+        for (target, growth) in growths {
             let Some(limits) = self.txn.row::<Limits>(&quota_key(target))? else { continue };
             let (row, reserved) = (self.share(target)?, self.reserved(target)?);
             let taken = charged(&self.txn, target)?.plus(reserved);

@@ -119,9 +119,15 @@ impl Apply<'_> {
         }
     }
 
-    /// Reads a directory in which this session may change names. Fails with `NotFound` if it was removed and is still open.
+    /// Reads a directory in which this session may change names.
     pub(super) fn directory(&self, ino: Ino) -> Result<Inode, Fail> {
-        let mut inode = self.inode(ino)?;
+        let mut inode = self.changeable_directory(ino)?;
+        self.check_holder(&mut inode).map(|()| inode)
+    }
+
+    /// Fails with `NotFound` if the directory was removed and is still open.
+    pub(super) fn changeable_directory(&self, ino: Ino) -> Result<Inode, Fail> {
+        let inode = self.inode(ino)?;
         if !inode.is_directory() {
             return Err(ErrorKind::NotDirectory.into());
         }
@@ -129,7 +135,6 @@ impl Apply<'_> {
             return Err(ErrorKind::NotFound.into());
         }
         inode.check_change(true)?;
-        self.check_holder(&mut inode)?;
         Ok(inode)
     }
 

@@ -40,16 +40,8 @@ impl Apply<'_> {
             return Err(ErrorKind::NotPermitted.into());
         }
         self.check_not_below(source, old.0, new.0)?;
-        let target = self.dentry(new.0, new.1)?;
-        if let RenameMode::ReplaceVersion { ino, version } = mode
-            && (target.map(|target| target.ino) != Some(ino) || self.named_inode(ino)?.shown_version() != version)
-        {
-            return Err(ErrorKind::Changed.into());
-        }
+        let target = self.rename_target(parents.to(), new, mode)?;
         self.check_removable(&parents.from, source)?;
-        if let Some(target) = target.filter(|_| !mode.keeps_target()) {
-            self.check_removable(parents.to(), target)?;
-        }
         match (mode, target) {
             (_, Some(_)) if mode.keeps_target() => Err(ErrorKind::Exists.into()),
             (RenameMode::Exchange, None) => Err(ErrorKind::NotFound.into()),
@@ -65,6 +57,20 @@ impl Apply<'_> {
             }
             (_, target) => self.replace(old, new, source, target, parents),
         }
+    }
+
+    /// What has the new name. Fails if that is not the expected version, or is protected from being replaced.
+    pub(super) fn rename_target(&self, directory: &Inode, new: EntryName, mode: RenameMode) -> Result<Option<Dentry>, Fail> {
+        let target = self.dentry(new.0, new.1)?;
+        if let RenameMode::ReplaceVersion { ino, version } = mode
+            && (target.map(|target| target.ino) != Some(ino) || self.named_inode(ino)?.shown_version() != version)
+        {
+            return Err(ErrorKind::Changed.into());
+        }
+        if let Some(target) = target.filter(|_| !mode.keeps_target()) {
+            self.check_removable(directory, target)?;
+        }
+        Ok(target)
     }
 
     /// Refuses to move a directory into itself or into a directory below it.

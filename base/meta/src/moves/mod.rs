@@ -19,6 +19,8 @@
 //! | `>` 13 zone | the number up to which all notices from a zone are taken |
 //! | `>` 14 | in zone 0: whether the balancer acts by itself |
 //! | `>` 15 zone number | a notice that was taken before an earlier one |
+//! | `>` 16 | the rename that the open transfer carries |
+//! | `>` 17 | in zone 0: the outcome of a carry's preparation, until its request has taken it |
 
 pub(crate) mod cargo;
 pub(crate) mod loans;
@@ -29,12 +31,13 @@ pub(crate) mod samples;
 pub(crate) use crate::move_rows::Row;
 
 use crate::kv::{KvRead, StorageError};
+use crate::row::{decode, key_id};
 use crate::txn::SharedRead;
 use farshore_types::zone::{Move, Obstacle, Transfer, Waybill, ZoneId};
 use farshore_types::{Ino, LogTime};
 use serde::{Deserialize, Serialize};
 
-/// What the open transfer means for a directory of its source.
+/// What the open transfer means for a directory of its source, or for the new directory of a carried file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Mark {
     /// It is to be frozen, so it and its files get no new leases.
@@ -59,7 +62,7 @@ pub struct Visit {
 /// What a zone has made of the open transfer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Prepared {
-    /// In the source; it has no members until something is frozen.
+    /// It has no members until something is frozen. A target has one only for a carry, with the new directory and its quotas' growth.
     pub waybill: Waybill,
     /// The members' subdirectories that do not go along, each with its zone.
     pub left: Vec<(Ino, ZoneId)>,
@@ -96,4 +99,21 @@ pub fn open_transfer(kv: &dyn KvRead) -> Result<Option<Transfer>, StorageError> 
 pub fn prepared(kv: &dyn KvRead, number: u64) -> Result<Option<Prepared>, StorageError> {
     let open = open_transfer(kv)?.filter(|open| open.number == number);
     open.map(|_| Ok(kv.row(&Row::Prepared.key())?.unwrap_or_default())).transpose()
+}
+
+/// The directories that the open transfer has frozen in this zone, and any file that it has frozen alone.
+pub fn frozen_directories(kv: &dyn KvRead) -> Result<Vec<Ino>, StorageError> {
+    let (all, mut frozen) = (Row::Mark.key(), Vec::new());
+    for row in SharedRead::rows(&kv, &all, &all.end())? {
+        let (key, value) = row?;
+        if decode::<Mark>(key, value)? == Mark::Frozen {
+            frozen.push(Ino(key_id(key, all.len())?));
+        }
+    }
+    Ok(frozen)
+}
+
+/// In zone 0: whether a request has yet to take the outcome of a carry's preparation.
+pub fn has_ready_carry(kv: &dyn KvRead) -> Result<bool, StorageError> {
+    Ok(kv.bytes(&Row::Ready.key())?.is_some())
 }

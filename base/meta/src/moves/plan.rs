@@ -45,7 +45,7 @@ pub(crate) struct Planner<'a, S> {
     pub claimed: Vec<Ino>,
 }
 
-fn amount_of(size: u64) -> Amount {
+pub(crate) fn amount_of(size: u64) -> Amount {
     Amount { bytes: space_of(size), inodes: 1 }
 }
 
@@ -75,6 +75,24 @@ impl<'a, S: SharedRead> Planner<'a, S> {
             left.push((*ino, onward(self.shared, *ino)?.unwrap_or(transfer.from)));
         }
         Ok(Prepared { waybill: self.waybill(transfer, &left)?, left, obstacles })
+    }
+
+    /// What keeps a carry from changing a name of this directory, which `file` has now.
+    pub fn obstacle_to_carry(&mut self, directory: Ino, file: Option<Ino>) -> Result<Option<Obstacle>, StorageError> {
+        if top_row(self.shared, directory)?.is_some_and(|row| row.hold.is_some()) {
+            return Ok(Some(Obstacle::Busy));
+        }
+        let with_row = |ino| crate::inode::named(self.shared, ino).map(|inode| (ino, inode));
+        let (members, files) = ([with_row(directory)?].into(), file.map(with_row).into_iter().collect::<Result<_, _>>()?);
+        self.check_use(&Load { members, files, ..Load::default() })
+    }
+
+    /// The waybill of a file that is carried; `None` if it is too heavy.
+    pub fn carry(&mut self, transfer: Transfer, ino: Ino, file: Inode) -> Result<Option<Waybill>, StorageError> {
+        let fits = self.weigh(ino, &file)? <= MAX_TRANSFER_WEIGHT;
+        self.taken.named.insert(ino, amount_of(file.size()));
+        self.taken.members.insert(ino, file);
+        fits.then(|| self.waybill(transfer, &[])).transpose()
     }
 
     /// Returns the subdirectories that may go along.

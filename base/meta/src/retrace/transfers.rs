@@ -10,9 +10,10 @@ use crate::moves::cargo::{self, Cargo, CarriedChunk, CarriedInode};
 use crate::parts::{JUNCTIONS, TOPS, prefix};
 use crate::paths::Names;
 use crate::row::{decode, key_id};
+use crate::txn::SharedRead;
 use crate::undo::BeforeImage;
 use farshore_types::loss::{LossRecord, LostChunk, LostOperation, LostXattrs, Verb};
-use farshore_types::zone::top_name;
+use farshore_types::zone::{Carry, top_name};
 use farshore_types::{Ino, Sequence, SessionId, SharedEntry};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -27,7 +28,7 @@ fn changed(images: &[BeforeImage<'_>], kind: &[u8]) -> Result<BTreeMap<Ino, bool
 }
 
 impl ReverseReplay {
-    /// Absorbs an entry that may have carried out a transfer. Returns the records of the inodes that it has brought and that have stayed.
+    /// Absorbs an entry that may have carried out a transfer, and returns its [`Self::arrivals`].
     pub(super) fn pass_transfer(
         &mut self,
         kv: &dyn KvRead,
@@ -35,6 +36,11 @@ impl ReverseReplay {
         images: &[BeforeImage<'_>],
     ) -> Result<Vec<LossRecord>, StorageError> {
         if self.transfers.len() < CHANGES_MAX { self.follow_paths(kv, entry, images) } else { self.absorb(images) }?;
+        self.arrivals(kv, images)
+    }
+
+    /// The records of the inodes that the entry with these images has brought, and that have stayed.
+    pub(super) fn arrivals(&mut self, kv: &dyn KvRead, images: &[BeforeImage<'_>]) -> Result<Vec<LossRecord>, StorageError> {
         let mut records = vec![];
         for ino in changed(images, &[key::INODE_TAG])?.into_keys() {
             if crate::arrived_at(kv, ino)? == Some(self.next) {
@@ -91,6 +97,9 @@ impl ReverseReplay {
                 Cargo::Name { parent, name, ino, .. } => drop(names.insert(ino, (parent, name))),
                 Cargo::Pin(_) => {}
             }
+        }
+        if let (Some(Carry { rename, .. }), [file]) = (kv.row(&Row::Carry.key())?, &inodes[..]) {
+            names.extend(rename.names().pop().map(|(parent, name)| (file.ino, (parent, name.to_vec()))));
         }
         for CarriedInode { ino, row, xattrs, chunks, .. } in inodes {
             let (end, attr) = (self.end, decode::<Inode>(&key::inode(ino), &row)?.attr(ino));

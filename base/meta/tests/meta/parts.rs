@@ -1,6 +1,7 @@
 //! Directories in another zone than their parents, on two histories that the tests drive as a client and the leaders do.
 
 mod anchors;
+mod carries;
 mod copies;
 mod golden;
 mod leaders;

@@ -7,12 +7,14 @@ mod copies;
 mod moves;
 mod part;
 mod share;
+mod versions;
 
 pub use balance::*;
 pub use copies::*;
 pub use moves::*;
 pub use part::*;
 pub use share::*;
+pub use versions::CARRIES_SINCE;
 
 use crate::quota::{Amount, QuotaTarget};
 use crate::{BucketId, COUNTER_BITS, Control, Freeze, Ino, LogIndex, RESERVED_SLOT, Rank, SessionId};

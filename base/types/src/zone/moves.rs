@@ -2,11 +2,12 @@
 //! to another. Zone 0 decides it, and both zones carry that out as an order, so no cut divides it. A volume has one transfer at a time.
 //!
 //! A *move* takes a tree to a zone by many transfers. A *meeting* brings two inodes into one zone for a rename, a link or a clone: the
-//! directory of one *visits* the zone of the other, and returns a little later.
+//! directory of one *visits* the zone of the other, and returns a little later. If that is impossible or costly, a transfer *carries* a
+//! renamed file alone, and is the rename.
 
 use super::{PlannedMove, ZoneId};
 use crate::quota::{Amount, QuotaTarget};
-use crate::{AnyOp, ErrorKind, ExtendedOp, Ino, LogTime, Op, SessionId, SliceId};
+use crate::{AnyOp, ErrorKind, ExtendedOp, Ino, LogIndex, LogTime, Op, RenameMode, SessionId, SliceId};
 use serde::{Deserialize, Serialize};
 
 /// The greatest weight of the directories that must move together, inclusive. Each name, each row of an extent and each 256 bytes of
@@ -62,6 +63,9 @@ pub enum Obstacle {
     Linked,
     #[error("programs keep bringing directories of other zones into the tree; repeat the command")]
     Restless,
+    /// The rename of a carried file would fail.
+    #[error(transparent)]
+    Refused(ErrorKind),
 }
 
 impl Obstacle {
@@ -154,6 +158,26 @@ pub enum MoveChange {
     Balancing(bool),
     /// As [`super::PartOp::Pin`].
     Pin(Ino),
+    /// In the source, and after its page in the target: checks this zone's half of a rename, and freezes the directory.
+    Carry { number: u64, carry: Carry },
+    /// In zone 0: confirms the premise of a waiting [`super::PartOp::Carry`], whose next attempt gets this outcome.
+    Ready { session: SessionId, since: LogIndex, outcome: Result<ReadyCarry, ErrorKind> },
+}
+
+/// The rename of a file between two zones, by a client with the directory `root`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Carry {
+    pub rename: Op,
+    pub root: Ino,
+}
+
+/// A carry that both zones have prepared.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadyCarry {
+    pub number: u64,
+    pub waybill: Waybill,
+    /// What the quotas at and above the new directory gain, if they do not count the file yet.
+    pub growth: Vec<(QuotaTarget, Amount)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -164,6 +188,8 @@ pub enum TransferOrder {
     Commit(Vec<(QuotaTarget, Amount)>),
     /// The other halves of these junctions and tops lie in this zone now.
     Repoint(Vec<Ino>, ZoneId),
+    /// The target gets so much of zone 0's shares, for a carried file that enters these quotas.
+    Room(Vec<(QuotaTarget, Amount)>),
 }
 
 /// What a client asks of zone 0's leader. `id` tells the meetings of one session apart.
@@ -184,9 +210,22 @@ pub enum MeetingKind {
     WithPermit,
     /// The whole trees at these directories come too, so that a rename takes no junction along.
     WithTrees(Ino, Option<Ino>),
+    /// Only a small directory may move, because the client can have its file carried instead.
+    IfSmall,
 }
 
+/// A name in a directory.
+type Name<'a> = (Ino, &'a [u8]);
+
 impl Op {
+    /// The old and the new name of a rename that a transfer can carry out, if it renames a file with one name.
+    #[doc(hidden)]
+    pub fn carried_names(&self) -> Option<([Name<'_>; 2], RenameMode)> {
+        let Op::Rename { parent, name, new_parent, new_name, mode } = self else { return None };
+        let is_plain = matches!(mode, RenameMode::Replace | RenameMode::NoReplace | RenameMode::ReplaceVersion { .. });
+        is_plain.then_some(([(*parent, &name[..]), (*new_parent, &new_name[..])], *mode))
+    }
+
     /// The inodes that must lie in the zone which applies the operation.
     #[doc(hidden)]
     pub fn residents(&self) -> impl Iterator<Item = Ino> {

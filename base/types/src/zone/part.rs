@@ -3,7 +3,7 @@
 //! A client makes or removes such a directory in three steps of one session: it takes a *hold* on the top, changes the junction, and
 //! releases the hold. The second step decides. So every junction has its top at every cut, and a top without one is empty and unseen.
 
-use super::{Branch, CloneStep, ZoneId};
+use super::{Branch, Carry, CloneStep, ZoneId};
 use crate::{AnyOp, CloneAction, ExtendedOp, Grant, Ino, NewNode, Op};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -61,6 +61,9 @@ pub enum PartOp {
         on: bool,
     },
     Clone(CloneStep),
+    /// In zone 0: waits until a transfer is prepared for this rename of a file, and commits it. Fails with [`super::NEEDS_MEETING`] if another
+    /// attempt may succeed, and with `Unsupported` if the file cannot be carried.
+    Carry(Op),
 }
 
 impl PartOp {
@@ -69,6 +72,7 @@ impl PartOp {
         match self {
             PartOp::Seal { top, parent, name } => PartOp::Seal { top, parent: grant.translate(parent), name },
             PartOp::Detach { top, op } => PartOp::Detach { top, op: op.translated(grant) },
+            PartOp::Carry(op) => PartOp::Carry(op.translated(grant)),
             PartOp::Clone(mut step) => {
                 let (CloneStep::Trunk { parent: ino, .. }
                 | CloneStep::Branch { source: ino, .. }
@@ -87,7 +91,7 @@ impl PartOp {
             &PartOp::Attach { parent, ref name, uid, .. } => {
                 Some(Cow::Owned(Op::Make { parent, name: name.clone(), node: NewNode::Directory, mode: 0, uid, gid: 0 }))
             }
-            PartOp::Detach { op, .. } => Some(Cow::Borrowed(op)),
+            PartOp::Detach { op, .. } | PartOp::Carry(op) => Some(Cow::Borrowed(op)),
             // This zone does not know the destination.
             &PartOp::Clone(CloneStep::Branch { source, ref cloner, .. }) => {
                 Some(Cow::Owned(Op::CloneTree(CloneAction::Begin { source, parent: source, cloner: cloner.clone() })))
@@ -104,6 +108,11 @@ impl PartOp {
 }
 
 impl AnyOp {
+    #[doc(hidden)]
+    pub fn is_carry(&self) -> bool {
+        matches!(self, AnyOp::Extended(ExtendedOp::Part(PartOp::Carry(_))))
+    }
+
     /// The directory whose rule of placement this changes, and the new rule in the words of the audit log.
     #[doc(hidden)]
     pub fn rule(&self) -> Option<(Ino, &'static str)> {
@@ -131,6 +140,8 @@ pub enum Premise {
     },
     /// It is this branch of the session, and has these anchors.
     Branch(Branch, Vec<Ino>),
+    /// Both zones of this rename have prepared their halves, or one has refused.
+    Carried(Carry),
 }
 
 /// What a new directory takes from its parent.

@@ -8,9 +8,10 @@ use crate::scripted::until;
 use crate::scripted::world::{History, World, ZONES};
 use crate::trace::now_us;
 use farshore_meta::kv::{KvRead, StorageError, Store};
-use farshore_types::zone::{MeetingKind, ZoneId};
+use farshore_types::zone::{MeetingKind, PartOp, ZoneId};
 use farshore_types::{
-    AnyOp, Attr, ErrorKind, FileLock, Ino, LockAction, LockFamily, LogIndex, NewNode, Op, Query, QueryReply, RenameMode, Reply,
+    AnyOp, Attr, ErrorKind, ExtendedOp, FileLock, Ino, LockAction, LockFamily, LogIndex, NewNode, Op, Query, QueryReply,
+    RenameMode, Reply,
 };
 use farshore_wire::admin::AdminCall;
 use openraft::AsyncRuntime;
@@ -205,6 +206,27 @@ impl Run {
             if zone != self.session.zone_of(directory) {
                 self.read_again(directory, zone).await?;
             }
+        }
+        Some(())
+    }
+
+    /// No other program renames, so the answer says exactly whether the new name exists.
+    pub(super) async fn carry_any(&mut self) -> Option<()> {
+        let (world, new_name) = (self.world.clone(), self.new_name());
+        let (ino, new_parent) = (self.draw(|land| &land.files).await?, self.draw(|land| &land.directories).await?);
+        world.dawdle(20, 200).await;
+        let Some((parent, name)) = world.look_at_land(|atlas| atlas.name_of(ino)) else { return Some(()) };
+        let rename = Op::Rename { parent, name, new_parent, new_name: new_name.clone(), mode: RenameMode::NoReplace };
+        let carried = self.session.change(ZoneId::FIRST, ExtendedOp::Part(PartOp::Carry(rename)).into()).await?;
+        let found = self.session.query_at(new_parent, Query::Lookup { parent: new_parent, name: new_name }).await?;
+        match (&carried.result, &found.result) {
+            (Err(ErrorKind::SessionLost), _) => return None,
+            _ if carried.history != found.history => {}
+            (Ok(_), Ok(_)) => world.note("file carried"),
+            (Ok(_), Err(ErrorKind::NotFound)) | (Err(_), Ok(_)) => {
+                world.blame(found.history, format!("carry: {ino} gets {:?}, and its new name {:?}", carried.result, found.result))
+            }
+            (_, Err(_)) => {}
         }
         Some(())
     }

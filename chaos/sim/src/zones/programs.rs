@@ -49,6 +49,8 @@ pub enum Program {
     Renamer,
     /// The same, but it lets the oracle judge each rename first. A zone takes very long to notice a loop that a transfer has brought.
     PatientRenamer,
+    /// Has those files carried into other zones, under new names.
+    Carrier,
     /// Writes to some of those files.
     Scribe,
     /// Reads them in its own region.
@@ -136,6 +138,7 @@ impl Run {
             Program::Mover => self.world.move_any(&self.world.land.get()?.directories).await,
             Program::SiteMover => self.world.move_any(&self.world.site.get()?.movable()).await,
             Program::Renamer => self.rename_any().await,
+            Program::Carrier => self.carry_any().await,
             Program::PatientRenamer => {
                 self.world.dawdle(500, 500).await;
                 self.world.common.trace.verdict().is_none().then_some(())?;

@@ -231,6 +231,7 @@ impl Script {
         let tenants = [&[Tenant(0), Tenant(1), Tenant(2)].repeat(2)[..], &[Placer, Operator, SiteMover]].concat();
         vec![
             moving("moves", &all, &[&[Late(group(EU, killed), 300)], &seconds(2), &kill, &switch, &lose(EU, US, at)]),
+            moving("carries", &[Carrier, Scribe, Keeper, Keeper], &[&seconds(2), &kill, &switch, &lose(EU, US, at)]),
             moving("own_promotions", &[Mover, Renamer], &[&[slow(US)], &promotions, &lose(US, EU, at)]),
             moving("slow_moves", &all, &[&[slow(US)], &seconds(10)]),
             // A new leader purges nothing for ten seconds.

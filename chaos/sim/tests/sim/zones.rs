@@ -145,6 +145,11 @@ fn script_of_moves_holds() {
 }
 
 #[test]
+fn script_of_carries_holds() {
+    holds("carries", 1, &["file carried", "switchover in a transfer", "failover in a transfer"]);
+}
+
+#[test]
 fn script_of_a_primary_that_is_promoted_during_transfers_holds() {
     holds("own_promotions", 1, &["commit after a start"]);
 }

@@ -36,7 +36,15 @@ impl Volume {
                 done => done.map(|done| done.reply).map_err(|error| self.error_of(op, error, context())),
             }
         };
-        let done = self.creations.wait_for_names(op).and_then(|()| self.together((op, kind), &context, attempt)).await;
+        let send = |()| async {
+            let can_carry = self.session.sees_zones() && self.session.knows(MeetingKind::IfSmall.since());
+            if can_carry && !is_of_directory && op.carried_names().is_some() {
+                Box::pin(self.together_or_carried(op, &context, &attempt)).await
+            } else {
+                self.together((op, kind), &context, &attempt).await
+            }
+        };
+        let done = self.creations.wait_for_names(op).and_then(send).await;
         self.cache().end(op, since, outcome(done.as_ref()), self.cache_time(subject_of(op)));
         if matches!(op, Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::UnlinkVersion { .. } | Op::Rename { .. }) && done.is_ok()
         {

@@ -1,8 +1,9 @@
 //! Shows the parts of all zones as one tree (decision 0145).
 //!
 //! The session routes each request by its inode. This module does what needs two zones: it shows a top in place of its junction, and brings
-//! the inodes of an operation together. `tops` makes and removes tops, and `grafts` shows the further zones' trash.
+//! the inodes of an operation together. `tops` makes and removes tops, `carries` renames files, and `grafts` shows the further zones' trash.
 
+mod carries;
 mod grafts;
 mod tops;
 

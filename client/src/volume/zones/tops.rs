@@ -152,6 +152,16 @@ impl Volume {
         self.run(async move { Ok(steps.follow(ino, step).await?.1) }).await
     }
 
+    /// Has a transfer carry out the rename of a file, whose directories are those of this history.
+    #[boxed]
+    pub(super) async fn carry(&self, rename: &Op, history: u64) -> Result<Reply, OpError> {
+        let (steps, step) =
+            (self.steps_in(history, String::new()).map_err(|_| OpError::SessionLost)?, PartOp::Carry(rename.clone()));
+        // The close of each file returns the error of its creation.
+        let _ = self.creations.wait_in_zones_of(rename).await;
+        self.run(async move { steps.take(ZoneId::FIRST, step).await }).await
+    }
+
     /// Says whether the new subdirectories of a directory are spread over all zones, by their names.
     #[boxed]
     pub async fn set_spread(&self, ino: Ino, on: bool) -> Result<Attr, FsError> {

@@ -19,6 +19,8 @@ pub(super) struct Junctions {
     starts: BTreeMap<Ino, Starts>,
     /// The renames and the new junctions. Unlike a manifest, this includes those that a client has repeated.
     steps: BTreeMap<(LogIndex, EpochId, SessionId, Sequence), LostOperation>,
+    /// Where and when the zone has made its own directories. Zone 0 names those like junctions when it carries a file.
+    made: BTreeMap<Ino, (LogIndex, Vec<u8>)>,
 }
 
 impl Junctions {
@@ -36,6 +38,9 @@ impl Junctions {
                 {
                     all.steps.insert((op.index, op.epoch, op.session, op.sequence), op.clone());
                 }
+                LossRecord::Operation(LostOperation { verb: Verb::Mkdir, ino: Some(ino), path: Some(path), index, .. }) => {
+                    all.made.insert(*ino, (*index, path.clone()));
+                }
                 _ => {}
             }
         }
@@ -48,7 +53,8 @@ impl Junctions {
         // The tails of later failovers have the epoch too, but begin later.
         let mut starts = self.starts.get(&junction).into_iter().flatten();
         let start = starts.find(|((_, rank), _)| self.lineages.get(rank).is_some_and(has_epoch));
-        let (after, first) = start.map_or((LogIndex(0), present), |((index, _), path)| (*index, Some(path.as_slice())));
+        let start = start.map(|((index, _), path)| (index, path)).or(self.made.get(&junction).map(|(index, path)| (index, path)));
+        let (after, first) = start.map_or((LogIndex(0), present), |(index, path)| (*index, Some(path.as_slice())));
         let lineage = self.lineages.values().find(|lineage| has_epoch(lineage));
         let is_earlier = |op: &LostOperation| op.epoch < epoch && lineage.is_some_and(|it| it.has(op.epoch, op.index));
         let mut course = Course::from_iter(first.map(|path| (LogTime(0), path.to_vec())));
@@ -135,10 +141,15 @@ mod tests {
             to: Some("/b".into()),
             ranges: vec![],
         });
-        let records = [start(epochs[1], 8, "/b/later"), start(epochs[0], 5, "/b/j"), exchange.clone(), exchange];
+        let LossRecord::Operation(rename) = exchange.clone() else { unreachable!() };
+        let (own, path) = (Some(Ino(9)), Some("/a/own".into()));
+        let mkdir =
+            LossRecord::Operation(LostOperation { index: LogIndex(8), verb: Verb::Mkdir, ino: own, path, to: None, ..rename });
+        let records = [mkdir, start(epochs[1], 8, "/b/later"), start(epochs[0], 5, "/b/j"), exchange.clone(), exchange];
         let mut junctions = Junctions::new(ZoneId::FIRST, &records);
         junctions.lineages.extend([0, 1].map(|last| (epochs[last].rank(), Lineage(epochs[..=last].to_vec()))));
         assert_eq!(junctions.course(ino, old, None), [(LogTime(0), b"/b/j".to_vec()), (LogTime(7), b"/a/j".to_vec())]);
         assert_eq!(junctions.course(ino, new, None), [(LogTime(0), b"/b/later".to_vec())]);
+        assert_eq!(junctions.course(Ino(9), old, None), [(LogTime(0), b"/a/own".to_vec()), (LogTime(7), b"/b/own".to_vec())]);
     }
 }

@@ -39,6 +39,7 @@ pub struct Intent {
     to: Option<Subject>,
     detail: String,
     residents: [Option<Ino>; 2],
+    is_carry: bool,
 }
 
 impl Intent {
@@ -49,13 +50,13 @@ impl Intent {
         if let AnyOp::Extended(ExtendedOp::Repack(repack)) = op {
             let (subject, detail) =
                 (Subject { ino: Ino::ROOT, name: None, path: None }, format!("repack of slice {}", repack.from.pack.id));
-            return Some(Intent { action: "write", subject, to: None, detail, residents });
+            return Some(Intent { action: "write", subject, to: None, detail, residents, is_carry: false });
         }
         if let Some((ino, detail)) = op.rule() {
             let subject = Subject { ino, name: None, path: None };
-            return Some(Intent { action: "setflags", subject, to: None, detail: detail.to_owned(), residents });
+            return Some(Intent { action: "setflags", subject, to: None, detail: detail.to_owned(), residents, is_carry: false });
         }
-        Intent::of_effective(&*op.effective()?, residents)
+        Some(Intent { is_carry: op.is_carry(), ..Intent::of_effective(&*op.effective()?, residents)? })
     }
 
     fn of_effective(op: &Op, residents: [Option<Ino>; 2]) -> Option<Intent> {
@@ -124,7 +125,7 @@ impl Intent {
             | Op::Journal { .. }
             | Op::UseBucket { .. } => return None,
         };
-        Some(Intent { action, subject, to, detail, residents })
+        Some(Intent { action, subject, to, detail, residents, is_carry: false })
     }
 
     /// Resolves the paths that are still unknown. Called before the operation, which may remove them, and after it, for paths that
@@ -142,7 +143,7 @@ impl Intent {
                 }
             }
         }
-        Ok(*outcome == Err(NEEDS_MEETING))
+        Ok(*outcome == Err(NEEDS_MEETING) || (self.is_carry && *outcome == Err(ErrorKind::Unsupported)))
     }
 
     pub fn ended(

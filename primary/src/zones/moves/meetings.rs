@@ -15,6 +15,8 @@ use tokio::sync::{MutexGuard, Notify};
 const STAY: Duration = Duration::from_secs(1);
 /// Most meetings that wait for their turn (law 27). Further ones are answered with `Busy`, and their clients ask again.
 const WAITING_MAX: usize = 4096;
+/// Most names of a small directory. The visit of a larger one takes longer than dozens of carries.
+const SMALL_MAX: usize = 4096;
 
 /// Why no meeting has come about.
 pub(super) type Refusal = ErrorKind;
@@ -116,6 +118,7 @@ impl Errand {
         }
         let mut ways =
             Vec::from_iter([(second, first)].into_iter().chain((kind != MeetingKind::AtFirst).then_some((first, second))));
+        ways.retain(|(guest, _)| kind != MeetingKind::IfSmall || guest.names <= SMALL_MAX);
         ways.sort_by_key(|(guest, _)| guest.names);
         let mut refusal = ErrorKind::Unsupported;
         for (guest, host) in ways {

@@ -1,7 +1,8 @@
-//! Zone 0's leader drives all transfers (law 44), for moves, for meetings and for the returns after those.
+//! Zone 0's leader drives all transfers (law 44), for moves, for carries, for meetings and for the returns after those.
 //!
 //! What it keeps in memory only lets them take turns. A new leader aborts the open transfer, and begins the running move anew from the top.
 
+mod carries;
 mod gathering;
 mod meetings;
 mod transfer;

@@ -73,8 +73,16 @@ impl Errand {
         outcome
     }
 
-    async fn prepare(&self, Transfer { number, from, to }: Transfer, purpose: Purpose, directories: &[Ino]) -> Done<Prepared> {
-        let freeze = || self.step(from, number, MoveChange::Freeze { number, purpose, directories: directories.to_vec() });
+    async fn prepare(&self, transfer: Transfer, purpose: Purpose, directories: &[Ino]) -> Done<Prepared> {
+        let Transfer { number, from, .. } = transfer;
+        let prepared =
+            self.freeze(from, number, MoveChange::Freeze { number, purpose, directories: directories.to_vec() }).await?;
+        Ok(self.stage(transfer, &prepared).await?.map_or(prepared, |obstacle| held_up(directories, obstacle)))
+    }
+
+    /// Repeats a step while its zone recalls leases.
+    pub(super) async fn freeze(&self, zone: ZoneId, number: u64, change: MoveChange) -> Done<Prepared> {
+        let freeze = || self.step(zone, number, change.clone());
         let mut prepared = freeze().await?;
         for pause in RECALL_PAUSES {
             if prepared.waybill.members.is_empty() && prepared.obstacles.iter().any(|(_, why)| *why == Obstacle::Leased) {
@@ -82,20 +90,25 @@ impl Errand {
                 prepared = freeze().await?;
             }
         }
+        Ok(prepared)
+    }
+
+    /// Brings what the source has frozen to the target.
+    pub(super) async fn stage(&self, Transfer { number, from, to }: Transfer, prepared: &Prepared) -> Done<Option<Obstacle>> {
         let (mut next, mut page) = (prepared.waybill.members.first().map(|first| (*first, Vec::new())), 0);
         while let Some(cursor) = next {
             let cargo = match self.ask(from, Request::Cargo { number, from: cursor }).await? {
                 Answer::Cargo(Some(cargo)) => cargo,
-                Answer::Cargo(None) => return Ok(held_up(directories, Obstacle::TooLarge)),
+                Answer::Cargo(None) => return Ok(Some(Obstacle::TooLarge)),
                 other => return Err(unexpected(&other)),
             };
             let staged = self.step(to, number, MoveChange::Stage { number, page, cargo: cargo.bytes }).await?;
             if let Some((_, obstacle)) = staged.obstacles.first() {
-                return Ok(held_up(directories, *obstacle));
+                return Ok(Some(*obstacle));
             }
             (next, page) = (cargo.next, page + 1);
         }
-        Ok(prepared)
+        Ok(None)
     }
 
     pub(super) async fn step(&self, zone: ZoneId, number: u64, change: MoveChange) -> Done<Prepared> {
@@ -113,7 +126,7 @@ impl Errand {
         let prepared = self.read(|kv| farshore_meta::prepared(kv, number))?.filter(|_| is_done);
         let prepared = prepared.ok_or_else(|| refused("the transfer was aborted"))?;
         if !prepared.waybill.members.is_empty() {
-            crate::serve::ingress::end_promises_for(&self.log.link, prepared.waybill.members.clone()).await?;
+            crate::serve::ingress::end_promises_for(&self.log.link, self.read(farshore_meta::frozen_directories)?).await?;
         }
         Ok(Answer::Prepared(Box::new(prepared)))
     }

@@ -92,7 +92,13 @@ impl Apply<'_> {
         Ok(self.close_transfer(transfer, TransferOrder::Abort)?)
     }
 
-    pub(super) fn commit_transfer(&mut self, transfer: Transfer, purpose: Purpose, waybill: &Waybill) -> Result<(), Fail> {
+    /// A carry has no purpose.
+    pub(super) fn commit_transfer(
+        &mut self,
+        transfer: Transfer,
+        purpose: Option<Purpose>,
+        waybill: &Waybill,
+    ) -> Result<(), Fail> {
         let (Transfer { from, to, .. }, mut holders) = (transfer, Vec::new());
         for session in &waybill.sessions {
             // Such a session keeps its locks for now, but can join no further zone (law 33).
@@ -101,7 +107,7 @@ impl Apply<'_> {
             }
             holders.extend((self.is_open(*session)? && !to.is_first()).then_some(*session));
         }
-        if let Purpose::Move(number) | Purpose::Balance(number) = purpose {
+        if let Some(Purpose::Move(number) | Purpose::Balance(number)) = purpose {
             let running = self.running_move(number)?;
             self.txn.put(&Row::Move.of(number), encode(&Move { inodes: running.inodes + waybill.inodes, ..running }))?;
         }
@@ -109,7 +115,7 @@ impl Apply<'_> {
         for &directory in &waybill.members {
             let key = Row::Visit.of(directory.0);
             let (home, since) = self.txn.row::<Visit>(&key)?.map_or((from, self.header.time), |visit| (visit.home, visit.since));
-            if purpose == Purpose::Visit && home != to {
+            if purpose == Some(Purpose::Visit) && home != to {
                 self.txn.put(&key, encode(&Visit { directory, home, host: to, since, inodes: waybill.inodes }))?;
             } else {
                 self.txn.delete(&key)?;
@@ -128,7 +134,7 @@ impl Apply<'_> {
     }
 
     /// Zone 0 carries its own orders out at once.
-    fn tell(&mut self, zones: impl IntoIterator<Item = ZoneId>, order: TransferOrder) -> Result<(), StorageError> {
+    pub(super) fn tell(&mut self, zones: impl IntoIterator<Item = ZoneId>, order: TransferOrder) -> Result<(), StorageError> {
         let mut zones = BTreeSet::from_iter(zones);
         if zones.remove(&ZoneId::FIRST) {
             self.follow_transfer(&order)?;

@@ -12,11 +12,11 @@ use crate::row::encode;
 use crate::txn::SharedRead;
 use crate::{Event, key};
 use farshore_types::zone::{Obstacle, Purpose, Transfer};
-use farshore_types::{ErrorKind, Ino, JournalAction, Op};
+use farshore_types::{ErrorKind, Ino, JournalAction, Op, SessionId};
 
 impl Apply<'_> {
     pub(super) fn freeze_directories(&mut self, transfer: Transfer, purpose: Purpose, asked: &[Ino]) -> Result<(), Fail> {
-        if self.txn.row::<Prepared>(&Row::Prepared.key())?.is_some_and(|known| !known.waybill.members.is_empty()) {
+        if self.has_frozen()? {
             return Ok(());
         }
         if !self.is_settled()? {
@@ -25,13 +25,26 @@ impl Apply<'_> {
         let mut planner = Planner::new(&self.txn, purpose, asked)?;
         let prepared = planner.plan(transfer)?;
         let Planner { recalls, claimed, .. } = planner;
-        recalls.into_iter().for_each(|(holder, directory)| self.event(Event::Recalled { holder, directory }));
-        self.put_marks(&claimed, Mark::Claimed)?;
-        for member in &prepared.waybill.members {
-            self.put_marks(&way_above(&self.txn, *member)?, Mark::Above)?;
-        }
-        self.put_marks(&prepared.waybill.members, Mark::Frozen)?;
+        self.claim(&claimed, recalls)?;
+        self.freeze_all(&prepared.waybill.members)?;
         Ok(self.txn.put(&Row::Prepared.key(), encode(&prepared))?)
+    }
+
+    pub(super) fn has_frozen(&self) -> Result<bool, StorageError> {
+        Ok(self.txn.row::<Prepared>(&Row::Prepared.key())?.is_some_and(|known| !known.waybill.members.is_empty()))
+    }
+
+    /// Recalls the leases that keep these directories from being frozen, and gives no new ones.
+    pub(super) fn claim(&mut self, directories: &[Ino], recalls: Vec<(SessionId, Ino)>) -> Result<(), StorageError> {
+        recalls.into_iter().for_each(|(holder, directory)| self.event(Event::Recalled { holder, directory }));
+        self.put_marks(directories, Mark::Claimed)
+    }
+
+    pub(super) fn freeze_all(&mut self, directories: &[Ino]) -> Result<(), StorageError> {
+        for directory in directories {
+            self.put_marks(&way_above(&self.txn, *directory)?, Mark::Above)?;
+        }
+        self.put_marks(directories, Mark::Frozen)
     }
 
     pub(super) fn refuse_transfer(&mut self, obstacles: Vec<(Ino, Obstacle)>) -> Result<(), StorageError> {
@@ -42,10 +55,12 @@ impl Apply<'_> {
         directories.iter().try_for_each(|ino| self.txn.put(&Row::Mark.of(ino.0), encode(&mark)))
     }
 
-    /// A file has the mark of its directory.
+    /// A file has the mark of its directory, unless a carry is about to replace it.
     fn mark_of(&self, ino: Ino) -> Result<Option<Mark>, StorageError> {
         let inode = if self.transfer()?.is_some() { self.txn.row::<Inode>(&key::inode(ino))? } else { None };
-        inode.map_or(Ok(None), |inode| self.txn.row(&Row::Mark.of(member_for(&self.txn, ino, &inode)?.0)))
+        let Some(inode) = inode else { return Ok(None) };
+        let own = self.txn.row(&Row::Mark.of(ino.0))?;
+        own.map_or_else(|| self.txn.row(&Row::Mark.of(member_for(&self.txn, ino, &inode)?.0)), |mark| Ok(Some(mark)))
     }
 
     pub(in crate::apply) fn is_frozen(&self, ino: Ino) -> Result<bool, StorageError> {

@@ -1,6 +1,7 @@
 //! Applies the entries of moves and transfers (law 44). [`crate::moves`] describes the rows.
 
 mod arrive;
+mod carry;
 mod decide;
 mod depart;
 mod freeze;
@@ -25,6 +26,7 @@ impl Apply<'_> {
                 self.freeze_directories(self.open(*number)?, *purpose, directories)
             }
             MoveChange::Stage { number, page, cargo } => self.open(*number).and_then(|_| self.stage(*page, cargo)),
+            MoveChange::Carry { number, carry } => self.prepare_carry(self.open(*number)?, carry),
             MoveChange::Permit { number, ways } => {
                 // A permit that was used leaves an empty row, so that a repeated entry does not bring it back.
                 self.open(*number)?;
@@ -40,7 +42,10 @@ impl Apply<'_> {
             MoveChange::End { number, end } => self.end_move(*number, end),
             MoveChange::Stay(directories) => Ok(directories.iter().try_for_each(|ino| self.txn.delete(&Row::Visit.of(ino.0)))?),
             MoveChange::Begin(transfer) => self.begin_transfer(*transfer),
-            MoveChange::Commit { number, purpose, waybill } => self.commit_transfer(self.undecided(*number)?, *purpose, waybill),
+            MoveChange::Commit { number, purpose, waybill } => {
+                self.commit_transfer(self.undecided(*number)?, Some(*purpose), waybill)
+            }
+            MoveChange::Ready { session, since, outcome } => self.offer_carry((*session, *since), outcome),
             MoveChange::Abort { number } => self.undecided(*number).and_then(|_| self.abort_transfer()),
         }
     }
@@ -72,9 +77,14 @@ impl Apply<'_> {
         match (order, self.transfer()?) {
             (TransferOrder::Open(transfer), _) => return self.txn.put(&Row::Open.key(), encode(transfer)),
             (TransferOrder::Repoint(inos, to), _) => return inos.iter().try_for_each(|ino| self.repoint(*ino, *to)),
-            (TransferOrder::Commit(usage), Some(Transfer { from, to, .. })) => {
-                let arrives = to == self.header.zone();
-                if arrives { self.arrive(from) } else { self.depart(to) }?;
+            (TransferOrder::Room(growth), _) => return self.shift_shares(growth, true),
+            (TransferOrder::Commit(usage), Some(transfer)) => {
+                let arrives = transfer.to == self.header.zone();
+                match self.txn.row(&Row::Carry.key())? {
+                    Some(carry) => self.follow_carry(transfer, &carry),
+                    None if arrives => self.arrive(transfer.from),
+                    None => self.depart(transfer.to),
+                }?;
                 if arrives || !plant::has(MetaFault::SharesLeftBehind) {
                     self.shift_shares(usage, arrives)?;
                 }
@@ -83,7 +93,8 @@ impl Apply<'_> {
             }
             (TransferOrder::Commit(_), None) | (TransferOrder::Abort, _) => {}
         }
-        [Row::Open, Row::Prepared, Row::Mark, Row::Cargo, Row::Permit].into_iter().try_for_each(|row| self.delete_all(row.key()))
+        let rows = [Row::Open, Row::Prepared, Row::Mark, Row::Cargo, Row::Permit, Row::Carry];
+        rows.into_iter().try_for_each(|row| self.delete_all(row.key()))
     }
 
     /// The half may be gone by now, if its directory was being removed.

@@ -124,13 +124,7 @@ impl Apply<'_> {
             }
             _ => Vec::new(),
         };
-        // An entry with such a name would take the paths of a part.
-        if let Some(&(Ino::ROOT, name)) = effective.names().last()
-            && parse_top_name(name).is_some()
-            && self.dentry(Ino::ROOT, name)?.is_none()
-        {
-            return Err(ErrorKind::InvalidArgument.into());
-        }
+        effective.names().last().map_or(Ok(()), |name| self.check_no_top_name(*name))?;
         let reply = perform(self)?;
         // The parts may lie below others now than a permit says.
         if !gains.is_empty() && self.txn.bytes(&Row::Permit.key())?.is_some() {
@@ -138,6 +132,12 @@ impl Apply<'_> {
         }
         gains.into_iter().try_for_each(|gain| self.count_junctions(gain))?;
         Ok(reply)
+    }
+
+    /// Refuses a new entry that would take the paths of a part.
+    pub(in crate::apply) fn check_no_top_name(&self, (parent, name): Place) -> Result<(), Fail> {
+        let is_taken = parent == Ino::ROOT && parse_top_name(name).is_some() && self.dentry(parent, name)?.is_none();
+        if is_taken { Err(ErrorKind::InvalidArgument.into()) } else { Ok(()) }
     }
 
     /// Fails with `Changed` if a new directory belongs in another zone. It stays with its parent if the session may make no junction.

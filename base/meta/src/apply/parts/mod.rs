@@ -26,6 +26,8 @@ impl Apply<'_> {
             // These steps have the checks of a clone.
             (Access::ReadWrite | Access::Append, _) if matches!(op, PartOp::Clone(_)) => {}
             (Access::ReadWrite, false) => {}
+            // Both zones check it against the token's directory.
+            (Access::ReadWrite, true) if matches!(op, PartOp::Carry(_)) => {}
             (Access::Append, false) if adds => {}
             (Access::ReadWrite, true) => self.check_confined_step(session, grant.root, op)?,
             _ => return Err(ErrorKind::Denied.into()),
@@ -51,6 +53,7 @@ impl Apply<'_> {
             PartOp::Revive { top, above } => self.revive(session, *top, *above),
             PartOp::Pin { directory, on } => self.check_resident(*directory).and_then(|()| self.set_pin(*directory, *on)),
             PartOp::Clone(step) => self.clone_across_zones(session, step),
+            PartOp::Carry(rename) => self.carry(rename, grant.root),
         }
     }
 

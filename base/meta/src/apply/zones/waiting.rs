@@ -71,6 +71,7 @@ impl Apply<'_> {
 
     /// Succeeds once the other zone has confirmed the premise. If that stays silent, `Leased` lets the client begin the step anew.
     pub(in crate::apply) fn await_premise(&mut self, top: Ino, premise: Premise) -> Result<(), Fail> {
+        assert!(premise.since() <= self.header.version, "law 4: a row is no newer than its volume");
         let (mut request, premise) = (self.waiting_request()?, Some((top, premise)));
         if request.premise != premise {
             request = WaitingRequest { since: self.index, premise, holds: None, ..request };
@@ -82,7 +83,7 @@ impl Apply<'_> {
         }
     }
 
-    pub(super) fn confirm(&mut self, session: SessionId, since: LogIndex, holds: bool) -> Result<(), Fail> {
+    pub(in crate::apply) fn confirm(&mut self, session: SessionId, since: LogIndex, holds: bool) -> Result<(), Fail> {
         let request = self.txn.row::<WaitingRequest>(&waiting_key(session))?;
         let request = request.filter(|request| request.since == since && request.holds.is_none()).ok_or(ErrorKind::Changed)?;
         Ok(self.txn.put(&waiting_key(session), encode(&WaitingRequest { holds: Some(holds), ..request }))?)

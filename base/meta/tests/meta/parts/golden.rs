@@ -104,8 +104,17 @@ fn every_row_of_copies() -> Vec<History<Memory>> {
     v.0
 }
 
+/// And three with those of a carry into a quota, and of one that is ready.
+fn every_row_of_carries() -> Vec<History<Memory>> {
+    let (mut v, [a, b], _) = carries::two_directories();
+    v.govern(quota(QuotaTarget::Directory(b), 9)).unwrap();
+    assert_eq!([moving(a, "f", b, "g"), moving(a, "f", b, "g")].map(|rename| v.carry(&rename)), [Ok(Reply::Done), Err(NotFound)]);
+    v.prepare_carry(&moving(b, "g", a, "f"));
+    v.0
+}
+
 fn histories() -> impl Iterator<Item = History<Memory>> {
-    every_row().0.into_iter().chain(every_row_of_moves()).chain(every_row_of_copies())
+    every_row().0.into_iter().chain(every_row_of_moves()).chain(every_row_of_copies()).chain(every_row_of_carries())
 }
 
 fn is_of_zones(entry: &&SharedEntry) -> bool {
@@ -125,7 +134,7 @@ fn law_26_the_rows_and_entries_of_zones_have_golden_bytes() {
         text += &golden::text(&rows);
         text.extend(zone.log.iter().filter(is_of_zones).map(|entry| hex(&encode_entry(entry)) + "\n"));
     }
-    assert_eq!(kinds.len(), 34, "a kind of row is missing: {kinds:?}");
+    assert_eq!(kinds.len(), 36, "a kind of row is missing: {kinds:?}");
     assert!(text == include_str!("../golden/zones.txt"), "rows or entries changed:\n{text}");
 }
 

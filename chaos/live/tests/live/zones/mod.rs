@@ -2,6 +2,7 @@
 
 mod backlog;
 mod balance;
+mod carries;
 mod catch_up;
 mod copies;
 mod deployment;
