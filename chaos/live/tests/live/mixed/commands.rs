@@ -38,6 +38,8 @@ pub const COMMANDS: &[Event] = &[
     Event::under_load("added zone", add_zone).needs(&[Close, Zones]),
     Event::under_load("moved tenant", move_tenant).needs(&[Zones]).weight(4),
     Event::under_load("balanced zones", balance_zones).needs(&[Zones]),
+    Event::under_load("carried file", super::names::carry_file).needs(&[Zones]),
+    Event::under_load("one path of the trash", super::names::search_trash).needs(&[Trash]),
     Event::under_load("racing programs", race_programs),
     Event::under_load("locking reader", lock_as_reader),
     Event::under_load("closed directory", close_directory),

@@ -13,6 +13,7 @@ mod disks;
 mod features;
 mod hosts;
 mod journal;
+mod names;
 mod past;
 mod presigned;
 mod region;

@@ -5,11 +5,15 @@ use super::listed;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{MountSpec, Shell, wait_for};
 use std::fs;
+use std::path::Path;
 
-/// Gives `/z1/in/big` and `/z2/big` more names than a visitor has.
+/// Gives a local directory more names than a visitor has.
+pub fn write_large_directory(directory: &Path) {
+    (0..4100).for_each(|number| fs::write(directory.join(number.to_string()), "").unwrap());
+}
+
 fn make_large_directories(site: &Site) {
-    let big = site.world.scratch("big");
-    (0..4100).for_each(|number| fs::write(big.join(number.to_string()), "").unwrap());
+    write_large_directory(&site.world.scratch("big"));
     site.run("sync big/ demo:/z2/big/");
     site.run("zone pin demo:/z1/in --to 1");
     site.run("clone demo:/z2/big demo:/z1/in/big");

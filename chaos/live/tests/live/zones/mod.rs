@@ -2,7 +2,7 @@
 
 mod backlog;
 mod balance;
-mod carries;
+pub mod carries;
 mod catch_up;
 mod copies;
 mod deployment;
