@@ -12,6 +12,7 @@ use crate::{Context, Error, volume_error};
 use farshore_client::internal::copies::Attributes;
 use farshore_client::internal::{FileHandle, Fragment, OpenFlags, SetAttr, chunk_fragments};
 use farshore_client::{FsError, Volume};
+use farshore_macros::boxed;
 use farshore_types::name::quoted;
 use farshore_types::{
     Attr, CHUNK_SIZE, DirEntry, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, Query, QueryReply, SliceId, Sources, TimeChange,
@@ -186,6 +187,7 @@ impl TreeCopy<'_> {
     }
 
     /// Makes the copy of an inode under its name, and returns its number.
+    #[boxed]
     pub async fn node(&self, parent: Ino, DirEntry { name, attr }: &DirEntry, path: &[u8]) -> Result<Ino, Error> {
         let refused = |error: FsError| volume_error(&quoted(path), &error);
         let target = match attr.kind {

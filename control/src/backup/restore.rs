@@ -145,7 +145,8 @@ impl Deployment {
             None => self.for_volume(Some(name))?.with_encryption_key(None),
         };
         let is_whole = top.ino == Ino::ROOT && !files_only;
-        let counts = copy(&moment, &buckets, &journal, Top { path, attr: top, is_whole }, &target).await?;
+        // Without the box, an optimised build exceeds the depth to which rustc lays out nested futures.
+        let counts = Box::pin(copy(&moment, &buckets, &journal, Top { path, attr: top, is_whole }, &target)).await?;
         let partial_files = counts.partial.into_inner();
         let unfinished = (partial_files > 0 && buckets.may_have_more()).then(|| journal.path().to_owned());
         if unfinished.is_none() {
