@@ -68,14 +68,15 @@ fn law_34_one_round_trip_serves_a_tree_and_writers_wait_once_and_go_on_through_a
 }
 
 /// One mount makes a path in a promised directory, and waits for the mirror. Another one writes through it meanwhile, and must wait too.
+/// A renamed directory waits before its commit, so no reply to the other mount is held.
 #[test]
 fn law_34_a_file_that_was_closed_through_a_new_path_is_never_missing_at_a_far_mount() {
     fuse::require_fuse();
     let world = World::start_apart_with(SINGLE, "", LineSpec { delay: Duration::from_millis(150), ..LineSpec::default() });
     let [mut maker, mut writer, mut far] = [("maker", PRIMARY), ("writer", PRIMARY), ("far", MIRROR)]
         .map(|(name, region)| Site::new(&world, name, region, &["--metadata-cache=0"]));
-    for make in ["mkdir $tree/new", "mv $tree-aside $tree/new"] {
-        wait_for("a write that waits under a promise", UNDISTURBED_WITHIN, || {
+    for (make, held) in [("mkdir $tree/new", 2..u64::MAX), ("mv $tree-aside $tree/new", 0..2)] {
+        wait_for("a write through a path that a promise has covered", UNDISTURBED_WITHIN, || {
             let tree = maker.run("tree=$(mktemp -d trees-XXXXXX)/tree; mkdir $tree $tree-aside; echo $tree");
             world.wait_recoverable();
             far.wait_reading(IN_REGION);
@@ -88,7 +89,7 @@ fn law_34_a_file_that_was_closed_through_a_new_path_is_never_missing_at_a_far_mo
             writer.run(&format!("until test -d {tree}/new; do :; done; : > {tree}/new/file"));
             assert!(!far.fails(&format!("test -f {tree}/new/file")), "after `{make}`");
             maker.run("wait $!");
-            (is_promised && holds(&world) >= before.1 + 2).then_some(())
+            (is_promised && held.contains(&(holds(&world) - before.1))).then_some(())
         });
     }
 }
