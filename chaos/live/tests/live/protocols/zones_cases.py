@@ -51,7 +51,7 @@ class Zones(unittest.TestCase):
         self.assertNotIn("Uploads", s3.list_multipart_uploads(**B))
         self.assertEqual([path for path in (MOUNT / ".trash").rglob("*") if path.stat().st_size == len(head)], [])
 
-    def test_moves_cross_zones_unless_both_directories_must_stay(self):
+    def test_files_cross_zones_and_directories_do_unless_both_parents_must_stay(self):
         for directory in ("/dav", "/z1/dav", "/beside/dav"):
             self.assertEqual([dav("MKCOL", directory).status, dav("PUT", f"{directory}/file", directory).status], [201, 201])
         self.assertEqual(dav("MOVE", "/dav/file", Destination="/z1/dav/file").status, 204)
@@ -63,8 +63,8 @@ class Zones(unittest.TestCase):
         self.assertEqual(dav("COPY", "/dav", Destination="/z1/dav").status, 204)
         self.assertEqual(dav("GET", "/z1/dav/file").body, b"/beside/dav")
         self.assertEqual([dav("PUT", path, path).status for path in ("/file", "/fixed/file")], [201, 201])
-        self.assertEqual(dav("MOVE", "/file", Destination="/fixed/file").status, 502)
-        self.assertEqual(dav("GET", "/fixed/file").body, b"/fixed/file")
+        self.assertEqual(dav("MOVE", "/file", Destination="/fixed/file").status, 204)
+        self.assertEqual([dav("GET", "/fixed/file").body, dav("GET", "/file").status], [b"/file", 404])
         self.assertEqual([dav("MOVE", "/beside", Destination="/dav/junction").status, dav("DELETE", "/dav").status], [201, 204])
 
 
