@@ -80,7 +80,10 @@ public class ZonesTest {
     assertEquals("rows", read(fs, done));
     assertArrayEquals(new byte[] {1}, fs.getXAttr(done, "user.rows"));
     assertEquals(acl, fs.getAclStatus(done));
-    assertTrue(assertThrows(IOException.class, () -> fs.rename(done, staged)).getMessage().contains("zone"));
+    assertTrue(fs.rename(done, staged));
+    Path day = new Path(top, "1/day");
+    Path back = new Path(top, "0/_temporary/day");
+    assertTrue(assertThrows(IOException.class, () -> fs.rename(day, back)).getMessage().contains("zone"));
   }
 
   @Test
