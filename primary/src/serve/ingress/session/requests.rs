@@ -6,6 +6,7 @@
 
 use super::{Admitted, check_length, invalid};
 use crate::node::Node;
+use crate::plant::{self, PromiseFault};
 use crate::serve::ingress::batcher::Queued;
 use crate::serve::ingress::refuse::refused;
 use crate::serve::ingress::registry::Closed;
@@ -113,7 +114,7 @@ fn close_passages(node: &Node, client: &Admitted, op: &Op) -> Result<Option<Clos
     }
     node.check_grace()?;
     let closed = node.registry.close_directories(passages, Some(client.session));
-    let has_mirrors = node.registry.grantor(|grantor, _| !grantor.is_idle());
+    let has_mirrors = node.registry.grantor(|grantor, _| !grantor.is_idle()) && !plant::has(PromiseFault::NewPathsNotHeld);
     Ok(Some(if has_mirrors && node.state.read(|kv| may_lead_anywhere(kv, op))? { closed.for_mirrors() } else { closed }))
 }
 
