@@ -36,7 +36,7 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
              A mirror keeps its recovery point while it catches up from snapshots. \
              A scrub goes on where it was after a restart or an election, and archived blocks are told from missing ones. \
              A file can be copied and cloned any number of times. \
-             A file can be renamed between large directories of two zones. \
+             A file with one name can be renamed between large directories of two zones. \
              A mirror's recovery point keeps moving while a file is overwritten faster than it is copied.",
         ),
         _ => None,

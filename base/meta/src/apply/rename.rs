@@ -13,7 +13,7 @@ use farshore_types::{ErrorKind, Ino, NewNode, NodeKind, RenameMode, Reply};
 pub const MAX_DEPTH: usize = 65_536;
 
 /// A name in a directory.
-type EntryName<'a> = (Ino, &'a [u8]);
+pub(super) type EntryName<'a> = (Ino, &'a [u8]);
 
 /// The directories of both names; `to` is `None` when both names are in the same directory.
 struct Parents {

@@ -5,6 +5,7 @@
 
 use crate::access::within_at;
 use crate::apply::op::check_name;
+use crate::apply::rename::EntryName;
 use crate::apply::{Apply, Fail, outcome};
 use crate::inode::Inode;
 use crate::key;
@@ -21,8 +22,6 @@ use farshore_types::zone::{
 };
 use farshore_types::{ErrorKind, Grant, Ino, InodeFlags, LogIndex, NodeKind, Op, RenameMode, Reply, SessionId};
 
-/// A name in a directory.
-type Name<'a> = (Ino, &'a [u8]);
 /// A waiting request, by its session and the entry since which it has had its premise.
 type Request = (SessionId, LogIndex);
 /// The waybill of a zone's half, and the inodes to freeze.
@@ -59,7 +58,7 @@ impl Apply<'_> {
     }
 
     /// `None` for a directory of the trash, which an expiry changes also while it is frozen.
-    fn carrying_directory(&self, (ino, name): Name, root: Ino) -> Result<Option<Inode>, Fail> {
+    fn carrying_directory(&self, (ino, name): EntryName, root: Ino) -> Result<Option<Inode>, Fail> {
         check_name(name)?;
         if !self.is_local(ino)? || !within_at(self.header.version, &self.txn, ino, root)? {
             return Err(ErrorKind::Stale.into());
@@ -71,7 +70,7 @@ impl Apply<'_> {
         (!is_of_trash).then(|| self.changeable_directory(ino)).transpose()
     }
 
-    fn check_departure(&mut self, transfer: Transfer, directory: &Inode, (parent, name): Name) -> Result<Half, Fail> {
+    fn check_departure(&mut self, transfer: Transfer, directory: &Inode, (parent, name): EntryName) -> Result<Half, Fail> {
         let source = self.dentry(parent, name)?;
         if let Some(obstacle) = self.claim_name(parent, source)? {
             return Ok(Err(obstacle));
@@ -86,7 +85,7 @@ impl Apply<'_> {
         Ok(waybill.map(|waybill| (waybill, vec![parent])).ok_or(Obstacle::TooLarge))
     }
 
-    fn check_arrival(&mut self, directory: &Inode, (parent, name): Name, mode: RenameMode) -> Result<Half, Fail> {
+    fn check_arrival(&mut self, directory: &Inode, (parent, name): EntryName, mode: RenameMode) -> Result<Half, Fail> {
         let (_, file) = self.staged_file()?.ok_or(ErrorKind::InvalidArgument)?;
         if let Some(obstacle) = self.claim_name(parent, self.dentry(parent, name)?)? {
             return Ok(Err(obstacle));

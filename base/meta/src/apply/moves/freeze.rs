@@ -59,8 +59,10 @@ impl Apply<'_> {
     fn mark_of(&self, ino: Ino) -> Result<Option<Mark>, StorageError> {
         let inode = if self.transfer()?.is_some() { self.txn.row::<Inode>(&key::inode(ino))? } else { None };
         let Some(inode) = inode else { return Ok(None) };
-        let own = self.txn.row(&Row::Mark.of(ino.0))?;
-        own.map_or_else(|| self.txn.row(&Row::Mark.of(member_for(&self.txn, ino, &inode)?.0)), |mark| Ok(Some(mark)))
+        match self.txn.row(&Row::Mark.of(ino.0))? {
+            None if !inode.is_directory() => self.txn.row(&Row::Mark.of(member_for(&self.txn, ino, &inode)?.0)),
+            own => Ok(own),
+        }
     }
 
     pub(in crate::apply) fn is_frozen(&self, ino: Ino) -> Result<bool, StorageError> {

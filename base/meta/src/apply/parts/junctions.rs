@@ -2,7 +2,7 @@
 
 use crate::anchors::way_above;
 use crate::apply::op::check_name;
-use crate::apply::rename::MAX_DEPTH;
+use crate::apply::rename::{EntryName, MAX_DEPTH};
 use crate::apply::tree::NewInode;
 use crate::apply::{Apply, Fail, MAX_LINKS};
 use crate::change::Touched;
@@ -18,8 +18,6 @@ use farshore_types::trash::UPLOADS_NAME;
 use farshore_types::zone::{NEEDS_MEETING, ZoneId, parse_top_name, spread};
 use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, JournalAction, NewNode, NodeKind, Op, RenameMode, Reply};
 
-/// A name in a directory.
-type Place<'a> = (Ino, &'a [u8]);
 /// Directories, and the number of junctions that each of them gains.
 type Gain = (Vec<Ino>, i64);
 
@@ -49,7 +47,7 @@ impl Apply<'_> {
     }
 
     /// Gives a top its junction in the copy of a directory, which keeps its times.
-    pub(super) fn attach_copy(&mut self, (parent, name): Place, top: Ino) -> Result<(), StorageError> {
+    pub(super) fn attach_copy(&mut self, (parent, name): EntryName, top: Ino) -> Result<(), StorageError> {
         let mut directory = self.named_inode(parent)?;
         // The holder of a clone has no links.
         directory.nlink += u32::from(directory.nlink > 0);
@@ -135,13 +133,13 @@ impl Apply<'_> {
     }
 
     /// Refuses a new entry that would take the paths of a part.
-    pub(in crate::apply) fn check_no_top_name(&self, (parent, name): Place) -> Result<(), Fail> {
+    pub(in crate::apply) fn check_no_top_name(&self, (parent, name): EntryName) -> Result<(), Fail> {
         let is_taken = parent == Ino::ROOT && parse_top_name(name).is_some() && self.dentry(parent, name)?.is_none();
         if is_taken { Err(ErrorKind::InvalidArgument.into()) } else { Ok(()) }
     }
 
     /// Fails with `Changed` if a new directory belongs in another zone. It stays with its parent if the session may make no junction.
-    fn check_placement(&self, (parent, name): Place) -> Result<(), Fail> {
+    fn check_placement(&self, (parent, name): EntryName) -> Result<(), Fail> {
         check_name(name)?;
         let zone = spread(name, self.header.zone_count());
         let belongs_elsewhere = self.inode(parent)?.flags.has_any(InodeFlags::SPREADS)
@@ -152,7 +150,7 @@ impl Apply<'_> {
         if belongs_elsewhere { Err(ErrorKind::Changed.into()) } else { Ok(()) }
     }
 
-    fn subdirectory(&self, (parent, name): Place) -> Result<Option<Ino>, Fail> {
+    fn subdirectory(&self, (parent, name): EntryName) -> Result<Option<Ino>, Fail> {
         check_name(name)?;
         Ok(self.dentry(parent, name)?.filter(|dentry| dentry.kind == NodeKind::Directory).map(|dentry| dentry.ino))
     }
@@ -167,7 +165,7 @@ impl Apply<'_> {
         junction.iter().map(|_| Ok((self.way_up(parent)?, -1))).collect()
     }
 
-    fn plan_rename(&self, old: Place, new: Place, mode: RenameMode, junction: Option<Ino>) -> Result<Vec<Gain>, Fail> {
+    fn plan_rename(&self, old: EntryName, new: EntryName, mode: RenameMode, junction: Option<Ino>) -> Result<Vec<Gain>, Fail> {
         let (source, target) = (self.subdirectory(old)?, self.subdirectory(new)?);
         // Only a directory can replace one, so the rename has its own refusal.
         if source.is_none() && target.is_some() && mode != RenameMode::Exchange {
@@ -186,7 +184,7 @@ impl Apply<'_> {
     }
 
     /// Only a directory with junctions at or below it concerns other zones.
-    fn plan_move(&self, moved: Ino, from: Ino, to: Place) -> Result<Vec<Gain>, Fail> {
+    fn plan_move(&self, moved: Ino, from: Ino, to: EntryName) -> Result<Vec<Gain>, Fail> {
         let carried = junctions_at(&self.txn, moved)?.cast_signed();
         if carried == 0 {
             return Ok(Vec::new());
