@@ -10,8 +10,8 @@ use crate::zones::paths::reserved_path;
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
 use farshore_types::name::text;
-use farshore_types::trash::{MAX_TRASH_DAYS, TrashCursor, TrashEntry, TrashPage, hour_name, name_in_trash};
-use farshore_types::{NodeKind, VolumeRecord, rfc3339};
+use farshore_types::trash::{MAX_TRASH_DAYS, Reached, TrashCursor, TrashEntry, TrashPage, hour_name, name_in_trash};
+use farshore_types::{Ino, LogTime, NodeKind, VolumeRecord, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
 use plan::Selection;
@@ -23,6 +23,8 @@ use std::time::Duration;
 /// How long emptying may usually take.
 const EMPTY_WITHIN: Duration = Duration::from_secs(24 * 3600);
 const POLL_EVERY: Duration = Duration::from_millis(250);
+/// A page from behind the last entry has none, and tells only what else a page does.
+const END: TrashCursor = TrashCursor { time: LogTime(u64::MAX), ino: Ino(0) };
 
 /// Which entries of a trash an operation is about.
 #[derive(Clone, Debug, Default)]
@@ -98,10 +100,11 @@ impl Deployment {
         let mut list = TrashList { trash_days: deployment.trash_days().await?, ..TrashList::default() };
         let zones = deployment.zones().await?;
         let (mut reader, mut newest, mut top) = (TrashReader::new(&zones), BTreeMap::new(), None);
+        reader.narrow(&zones, selection.path()).await?;
         for zone in &zones {
             let mut next = Some(selection.first());
             while let Some(from) = next {
-                let page = reader.page(zone, from, selection.path()).await?;
+                let page = reader.page(zone, from).await?;
                 let top = reserved_path(top.get_or_insert(page.top), zone.zone());
                 for entry in page.entries.iter().filter(|entry| selection.has(entry) && matches(entry)) {
                     (list.count, list.bytes) = (list.count + 1, list.bytes.saturating_add(entry.size));
@@ -135,10 +138,8 @@ impl Deployment {
             deployment.closed_cut().await?;
         }
         let wait = self.context.wait("the trash to be emptied", self.context.limit(EMPTY_WITHIN));
-        // A page from behind the last entry costs the leader nothing.
-        let end = TrashCursor { time: farshore_types::LogTime(u64::MAX), ..TrashCursor::default() };
         for zone in &zones {
-            while zone.trash_page(end, b"").await?.is_emptying {
+            while zone.trash_page(END, (b"", &Reached::new())).await?.is_emptying {
                 wait.pause("the cluster is still removing its entries", POLL_EVERY).await?;
             }
         }
@@ -185,8 +186,8 @@ impl Deployment {
         Ok(VolumeRecord::try_from(self.call_primary(&AdminCall::Volume).await?)?.trash_days)
     }
 
-    async fn trash_page(&self, from: TrashCursor, path: &[u8]) -> Result<TrashPage, Error> {
-        Ok(self.call_primary(&AdminCall::Trash { from, path: path.to_vec() }).await?.try_into()?)
+    async fn trash_page(&self, from: TrashCursor, (path, reached): (&[u8], &Reached)) -> Result<TrashPage, Error> {
+        Ok(self.call_primary(&AdminCall::Trash { from, path: path.to_vec(), reached: reached.clone() }).await?.try_into()?)
     }
 }
 

@@ -13,7 +13,7 @@ use crate::paths::{cut, link_of, up_to};
 use crate::reserved;
 use crate::row::key_number;
 use crate::txn::SharedRead;
-use farshore_types::trash::{HOUR_US, TrashCursor, TrashEntry, TrashPage, hour_of};
+use farshore_types::trash::{HOUR_US, Reached, TrashCursor, TrashEntry, TrashPage, hour_of};
 
 use farshore_types::{Ino, InodeFlags, JobId, LogTime};
 use serde::{Deserialize, Serialize};
@@ -97,13 +97,19 @@ pub fn expired_trash(kv: &dyn KvRead, now: LogTime) -> Result<Option<LogTime>, S
 
 /// The removed inodes among at most `limit` rows of the queue, from `from` on (inclusive). A larger limit is cut to [`TRASH_PAGE`].
 pub fn trash_page(kv: &dyn KvRead, from: TrashCursor, limit: usize) -> Result<TrashPage, StorageError> {
-    trash_page_at(kv, b"", from, limit)
+    trash_page_at(kv, (b"", &Reached::new()), from, limit)
 }
 
 /// As [`trash_page`], but it may leave out what was removed neither at or below `path`, nor as a directory above it.
-pub fn trash_page_at(kv: &dyn KvRead, path: &[u8], from: TrashCursor, limit: usize) -> Result<TrashPage, StorageError> {
+pub fn trash_page_at(
+    kv: &dyn KvRead,
+    (path, reached): (&[u8], &Reached),
+    from: TrashCursor,
+    limit: usize,
+) -> Result<TrashPage, StorageError> {
     let limit = limit.min(TRASH_PAGE);
-    let (queued, next) = match crate::trash_search::queued_at(kv, path)? {
+    let (found, reached) = crate::trash_search::queued_at(kv, path, reached)?.unzip();
+    let (queued, next) = match found {
         Some(all) => {
             let mut later = all.into_iter().skip_while(|it| (it.time, it.ino) < (from.time, from.ino));
             (later.by_ref().take(limit).collect(), later.next())
@@ -120,7 +126,7 @@ pub fn trash_page_at(kv: &dyn KvRead, path: &[u8], from: TrashCursor, limit: usi
         entries.push(TrashEntry { ino, kind, size, uid, removed: time, bin, parent, name, path: None });
     }
     let next = find_paths(kv, &mut entries)?.or(next);
-    Ok(TrashPage { top: reserved::TRASH.name(&kv)?.to_owned(), entries, next, is_emptying })
+    Ok(TrashPage { top: reserved::TRASH.name(&kv)?.to_owned(), entries, next, is_emptying, reached })
 }
 
 /// At most `limit` rows of the queue, and the one after them.

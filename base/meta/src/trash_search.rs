@@ -7,7 +7,7 @@ use crate::reserved;
 use crate::row::{Dentry, decode};
 use crate::trash::origin;
 use crate::txn::SharedRead;
-use farshore_types::trash::TrashCursor;
+use farshore_types::trash::{Reached, TrashCursor};
 use farshore_types::{Ino, NodeKind};
 use std::collections::BTreeSet;
 
@@ -30,41 +30,52 @@ struct Search<'a> {
     bins: Vec<Ino>,
     steps_left: usize,
     found: BTreeSet<(farshore_types::LogTime, Ino)>,
+    reached: Reached,
 }
 
-/// The rows of the queue, in its order, for all that was removed at or below `path`, and for the directories above it. `None` if the whole
-/// queue must be read: for the root, for a large tree, and with zones, where a path may lead through the trash of several.
-pub(crate) fn queued_at(kv: &dyn KvRead, path: &[u8]) -> Result<Option<Vec<TrashCursor>>, StorageError> {
-    if path.is_empty() || crate::header(kv)?.zones.is_some() {
+/// The rows of the queue, in its order, for all that was removed at or below `path`, and for the directories above it. The search begins at
+/// the root, and where other zones have `reached`. `None` if the whole queue must be read: for the root, and for a large tree.
+pub(crate) fn queued_at(
+    kv: &dyn KvRead,
+    path: &[u8],
+    reached: &Reached,
+) -> Result<Option<(Vec<TrashCursor>, Reached)>, StorageError> {
+    if path.is_empty() {
         return Ok(None);
     }
-    let mut search = Search { kv, bins: Vec::new(), steps_left: STEPS_MAX, found: BTreeSet::new() };
-    match search.run(path) {
-        Ok(()) => Ok(Some(search.found.into_iter().map(|(time, ino)| TrashCursor { time, ino }).collect())),
+    let mut search = Search { kv, bins: Vec::new(), steps_left: STEPS_MAX, found: BTreeSet::new(), reached: Reached::new() };
+    match search.run(path, reached) {
+        Ok(()) => Ok(Some((search.found.into_iter().map(|(time, ino)| TrashCursor { time, ino }).collect(), search.reached))),
         Err(Stop::TooLarge) => Ok(None),
         Err(Stop::Failed(error)) => Err(error),
     }
 }
 
 impl Search<'_> {
-    fn run(&mut self, path: &[u8]) -> Result<(), Stop> {
-        let Some(top) = reserved::TRASH.directory(&self.kv)? else { return Ok(()) };
-        for hour in self.entries(top, b"")? {
-            let bins = self.entries(hour.ino, b"")?;
-            self.bins.extend(bins.iter().map(|bin| bin.ino));
-        }
-        // Several directories may have had one path.
-        let mut directories = vec![Ino::ROOT];
-        for name in farshore_types::name::names_of(path) {
-            for directory in std::mem::take(&mut directories) {
-                let present =
-                    if name.len() > farshore_types::MAX_NAME { None } else { self.kv.row(&key::entry(directory, name))? };
-                directories.extend(subdirectories(present.into_iter().chain(self.removed_from(directory, Some(name))?)));
+    fn run(&mut self, path: &[u8], reached: &Reached) -> Result<(), Stop> {
+        if let Some(top) = reserved::TRASH.directory(&self.kv)? {
+            for hour in self.entries(top, b"")? {
+                let bins = self.entries(hour.ino, b"")?;
+                self.bins.extend(bins.iter().map(|bin| bin.ino));
             }
         }
-        while let Some(directory) = directories.pop() {
-            let present = self.entries(directory, b"")?;
-            directories.extend(subdirectories(present.into_iter().chain(self.removed_from(directory, None)?)));
+        let names = Vec::from_iter(farshore_types::name::names_of(path));
+        // Several directories may have had one path.
+        let mut open = Vec::from_iter(reached.iter().copied().chain([(Ino::ROOT, 0)]));
+        while let Some((directory, depth)) = open.pop() {
+            if !self.reached.insert((directory, depth)) {
+                continue;
+            }
+            self.take_steps(1)?;
+            let name = names.get(depth).copied();
+            let present = match name {
+                Some(name) if name.len() > farshore_types::MAX_NAME => continue,
+                Some(name) => Vec::from_iter(self.kv.row::<Dentry>(&key::entry(directory, name))?),
+                None => self.entries(directory, b"")?,
+            };
+            let entries = present.into_iter().chain(self.removed_from(directory, name)?);
+            let below = depth + usize::from(name.is_some());
+            open.extend(entries.filter(|entry| entry.kind == NodeKind::Directory).map(|entry| (entry.ino, below)));
         }
         Ok(())
     }
@@ -89,11 +100,11 @@ impl Search<'_> {
         let all = key::entries(directory).with(prefix);
         let rows = self.kv.rows(&all, &all.end())?.take(self.steps_left);
         let entries = rows.map(|row| row.and_then(|(key, value)| decode(key, value))).collect::<Result<Vec<Dentry>, _>>()?;
-        self.steps_left = self.steps_left.checked_sub(entries.len() + 1).ok_or(Stop::TooLarge)?;
-        Ok(entries)
+        self.take_steps(entries.len() + 1).map(|()| entries)
     }
-}
 
-fn subdirectories(entries: impl Iterator<Item = Dentry>) -> impl Iterator<Item = Ino> {
-    entries.filter(|entry| entry.kind == NodeKind::Directory).map(|entry| entry.ino)
+    fn take_steps(&mut self, steps: usize) -> Result<(), Stop> {
+        self.steps_left = self.steps_left.checked_sub(steps).ok_or(Stop::TooLarge)?;
+        Ok(())
+    }
 }

@@ -91,7 +91,14 @@ pub struct TrashPage {
     pub next: Option<TrashCursor>,
     /// Whether the trash is being emptied.
     pub is_emptying: bool,
+    /// The directories that the search for a path has passed; `None` if the page is one of the whole trash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reached: Option<Reached>,
 }
+
+/// Directories that lie or lay on a path or below it, each with the number of the path's names that lead to it. Any zone may have entries of
+/// such a directory, or have them in its trash. So each zone's search goes on from what the others have reached.
+pub type Reached = std::collections::BTreeSet<(Ino, usize)>;
 
 /// A name that was removed while its inode had another one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,14 +5,18 @@
 use crate::zones::paths::{BeforeRemoval, Cluster, PathNames, is_unnamed};
 use crate::{Deployment, Error};
 use farshore_macros::boxed;
-use farshore_types::name::is_at_or_below;
-use farshore_types::trash::{RemovedLink, TrashCursor, TrashEntry, TrashPage};
+use farshore_types::trash::{Reached, RemovedLink, TrashCursor, TrashEntry, TrashPage};
 use farshore_types::zone::ZoneId;
 use farshore_wire::admin::AdminCall;
 
+/// How often each zone is asked to go on with a search. A tree that keeps growing would never let it end.
+const ROUNDS_MAX: usize = 16;
+
 pub(crate) struct TrashReader {
     has_zones: bool,
-    reads_all: bool,
+    /// The path that the pages are narrowed to, or none.
+    path: Vec<u8>,
+    reached: Reached,
     names: PathNames<BeforeRemoval<Cluster>>,
 }
 
@@ -20,17 +24,29 @@ impl TrashReader {
     pub fn new(zones: &[Deployment]) -> TrashReader {
         TrashReader {
             has_zones: zones.len() > 1,
-            reads_all: false,
+            path: Vec::new(),
+            reached: Reached::new(),
             names: PathNames::asking(BeforeRemoval(Cluster::new(&zones[0], None))),
         }
     }
 
-    /// A page that has at least the entries at, below and above `path`.
-    pub async fn page(&mut self, zone: &Deployment, from: TrashCursor, path: &[u8]) -> Result<TrashPage, Error> {
-        let mut page = zone.trash_page(from, if self.reads_all { b"" } else { path }).await?;
-        // The leader has not narrowed this page, and its search would fail for each later one too.
-        let is_unrelated = |other: &Vec<u8>| !is_at_or_below(other, path) && !is_at_or_below(path, other);
-        self.reads_all |= page.entries.iter().filter_map(|entry| entry.path.as_ref()).any(is_unrelated);
+    /// Lets later pages leave out what was removed neither at, below nor above `path`. They stay whole if a leader finds the tree too large.
+    pub async fn narrow(&mut self, zones: &[Deployment], path: &[u8]) -> Result<(), Error> {
+        let (mut known, mut unchanged) = (Reached::new(), 0);
+        for zone in zones.iter().cycle().take(zones.len() * ROUNDS_MAX) {
+            let Some(reached) = zone.trash_page(super::END, (path, &known)).await?.reached else { break };
+            unchanged = if reached == known { unchanged + 1 } else { 1 };
+            known = reached;
+            if unchanged == zones.len() {
+                (self.path, self.reached) = (path.to_vec(), known);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    pub async fn page(&mut self, zone: &Deployment, from: TrashCursor) -> Result<TrashPage, Error> {
+        let mut page = zone.trash_page(from, (&self.path, &self.reached)).await?;
         for entry in &mut page.entries {
             self.complete(zone.zone(), entry).await?;
         }

@@ -101,10 +101,11 @@ impl Deployment {
         let selection = Selection::of(&TrashFilter { path: path.into(), ..TrashFilter::default() })?;
         let (zones, mut found) = (self.zones().await?, HashMap::new());
         let mut reader = TrashReader::new(&zones);
+        reader.narrow(&zones, selection.path()).await?;
         for zone in &zones {
             let mut next = Some(selection.first());
             while let Some(from) = next {
-                let page = reader.page(zone, from, selection.path()).await?;
+                let page = reader.page(zone, from).await?;
                 let directories =
                     page.entries.into_iter().filter(|entry| entry.kind == NodeKind::Directory && selection.has(entry));
                 found.extend(directories.filter_map(|entry| Some((entry.ino, entry.path?))));
@@ -120,6 +121,10 @@ impl Deployment {
         let mut reader = TrashReader::new(&zones);
         for zone in &zones {
             found.add_links(&mut reader, zone, selection).await?;
+        }
+        // The inode of a link may have lost its last name anywhere.
+        if found.links.is_empty() {
+            reader.narrow(&zones, selection.path()).await?;
         }
         // A file may have moved after it lost a link, and lie in the trash of another zone.
         for zone in &zones {
@@ -236,8 +241,7 @@ impl Candidates {
         let linked: BTreeSet<Ino> = self.links.iter().map(|link| link.entry.ino).collect();
         let mut next = Some(selection.first());
         while let Some(from) = next {
-            // The inode of a link may have lost its last name anywhere.
-            let page = reader.page(zone, from, if linked.is_empty() { selection.path() } else { b"" }).await?;
+            let page = reader.page(zone, from).await?;
             self.linked.extend(page.entries.iter().filter(|entry| linked.contains(&entry.ino)).map(|it| (it.ino, it.clone())));
             self.entries.extend(page.entries.into_iter().filter(|entry| selection.may_need(entry)));
             self.check_size()?;

@@ -127,7 +127,7 @@ impl Admin<'_> {
             AdminCall::Tokens => self.tokens(),
             AdminCall::Snapshots => self.snapshots(),
             AdminCall::Snapshot { change } => self.change_snapshots(change).await,
-            AdminCall::Trash { from, path } => self.trash(from, &path),
+            AdminCall::Trash { from, path, reached } => self.trash(from, (&path, &reached)),
             AdminCall::TrashDays { days } => self.set_trash_days(days).await,
             AdminCall::TrashEmpty => self.empty_trash().await,
             AdminCall::Quotas => self.quotas().await,

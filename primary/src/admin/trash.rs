@@ -4,7 +4,7 @@ use super::{Admin, Failure, accepted};
 use crate::serve::orphans::{AwaitedMirrors, Verdict};
 use crate::zones::errand::Errand;
 use farshore_meta::TrashWithin;
-use farshore_types::trash::{MAX_TRASH_DAYS, TrashCursor};
+use farshore_types::trash::{MAX_TRASH_DAYS, Reached, TrashCursor};
 use farshore_types::{Control, Ino, LogIndex, SharedBody};
 use farshore_wire::admin::AdminAnswer;
 
@@ -12,7 +12,7 @@ use farshore_wire::admin::AdminAnswer;
 const ORPHANS_PAGE: usize = 1024;
 
 impl Admin<'_> {
-    pub(super) fn trash(&self, from: TrashCursor, path: &[u8]) -> Result<AdminAnswer, Failure> {
+    pub(super) fn trash(&self, from: TrashCursor, path: (&[u8], &Reached)) -> Result<AdminAnswer, Failure> {
         Ok(AdminAnswer::Trash(self.state.read(|kv| farshore_meta::trash_page_at(kv, path, from, farshore_meta::TRASH_PAGE))?))
     }
 

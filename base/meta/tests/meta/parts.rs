@@ -330,6 +330,13 @@ fn law_22_a_tree_over_two_zones_is_listed_as_programs_saw_it_and_comes_back_from
         Vec::from_iter(removed.iter().map(|it| (it.parent, it.name[0], text(&it.path).to_owned()))),
         [(b, b'c', format!("/@1-{a}/b/c")), (a, b'b', format!("/@1-{a}/b")), (ROOT, b'a', "/a".to_owned())]
     );
+    let search = |zone, path: &[u8], reached: &_| {
+        let page = z.read(zone, |kv| farshore_meta::trash_page_at(kv, (path, reached), TrashCursor::default(), 99));
+        (Vec::from_iter(page.entries.iter().map(|it| it.ino)), page.reached.unwrap())
+    };
+    assert_eq!(search(1, b"/other", &Default::default()).0, []);
+    let (found, reached) = search(1, b"/a", &Default::default());
+    assert_eq!((found, search(0, b"/a", &Default::default()).0, search(0, b"/a", &reached).0), (vec![b, a], vec![], vec![c]));
     z.step(b, PartOp::Revive { top: b, above: ZoneId::of_id(a.0) }).unwrap();
     assert_eq!(z.attach(a, "b", b), Err(NotFound));
     assert_eq!(trash(&z), removed);

@@ -9,7 +9,7 @@ use crate::inventory::WalkCursor;
 use crate::scrub::Hurry;
 use crate::zone::Loan;
 use farshore_types::load::LoadPlan;
-use farshore_types::trash::TrashCursor;
+use farshore_types::trash::{Reached, TrashCursor};
 use farshore_types::zone::{Cut, ZoneId};
 use farshore_types::{
     BlockKey, Compression, Ino, Keyring, LogIndex, RegionChange, SessionId, SliceId, Token, TokenId, Uuid, VolumeRecord,
@@ -220,6 +220,8 @@ pub enum AdminCall {
         from: TrashCursor,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         path: Vec<u8>,
+        #[serde(default, skip_serializing_if = "Reached::is_empty")]
+        reached: Reached,
     },
     /// Sets `trash_days`, at the primary; repeating it is no error.
     TrashDays {

@@ -30,7 +30,7 @@ fn a_path_has_all_its_versions_and_their_directories_whatever_else_the_trash_has
         for (path, count) in [("/a", 13), ("/a/b", 10), ("/a/b/f", 7), ("/a/none", 2), ("/none", 0)] {
             let (path, mut found, mut next) = (path.as_bytes(), vec![], Some(TrashCursor::default()));
             while let Some(from) = next {
-                let page = trash_page_at(&kv, path, from, 4).unwrap();
+                let page = trash_page_at(&kv, (path, &Default::default()), from, 4).unwrap();
                 found.extend(page.entries);
                 next = page.next;
             }
