@@ -30,7 +30,7 @@ pub async fn further_zones(bucket: &dyn Bucket, volume: &str) -> Result<Vec<Zone
 pub enum ZoneMark {
     /// In zone 0: the entry `index` brings the volume to `count` zones. It is written before any object that has this entry.
     Count { failovers: u32, index: u64, count: u16 },
-    /// The state after the entry `index` is the zone at `cut`.
+    /// The state after the entry `index` is the zone at `cut`. That may be later than the cut which it has entered, if the zone was idle since.
     Cut { failovers: u32, index: u64, cut: u64 },
 }
 
@@ -98,6 +98,11 @@ impl Catalogue {
     pub fn checkpoint_for(&self, failovers: u32, cut: u64) -> Option<Checkpoint> {
         let (index, _) = self.cuts(Span { failovers, first: 0, last: u64::MAX }).rfind(|(_, marked)| *marked <= cut)?;
         self.checkpoint_up_to(failovers, index)
+    }
+
+    /// Whether the state after the entry `index` is marked for this cut or a later one.
+    pub fn stands_for(&self, (failovers, index): (u32, u64), cut: u64) -> bool {
+        self.cuts(Span { failovers, first: index, last: index }).any(|(_, marked)| marked >= cut)
     }
 
     /// The last checkpoint that has no entry after `index`.

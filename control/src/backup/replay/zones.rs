@@ -31,8 +31,10 @@ pub async fn complete(bucket: &dyn Bucket, catalogue: &Catalogue, volume: &str, 
             let checkpoint = catalogue.checkpoint_for(failovers, cut.index.0).ok_or_else(lacking)?;
             let Moment { store, header, .. } =
                 replay((bucket, moment.codec.clone()), &catalogue.after(checkpoint), &root, checkpoint, End::Cut(cut)).await?;
-            let has_entered = header.zones.is_some_and(|it| it.zone == zone && it.entered.after < cut && cut <= it.entered.cut);
-            if !has_entered || !header.is_at_boundary() {
+            let is_marked = catalogue.stands_for((failovers, header.index.0), cut.index.0);
+            let is_at_cut =
+                header.zones.is_some_and(|it| it.zone == zone && it.entered.after < cut && (cut <= it.entered.cut || is_marked));
+            if !is_at_cut || !header.is_at_boundary() {
                 return Err(lacking().into());
             }
             moment.store.0.extend(store.0);

@@ -231,7 +231,10 @@ impl Backup<'_> {
         loop {
             self.put_keyring(bucket, &mut *marks.keyring.lock().await).await?;
             let (began_us, header) = (wall_us(), self.node.state.header()?);
-            while cursor < header.index {
+            // A checkpoint is complete only when the log has reached it.
+            let is_awaited = !self.taken.try_lock().is_ok_and(|taken| taken.as_ref().is_none_or(|(it, _)| it.index <= cursor.0));
+            let is_idle = !is_awaited && marker.is_idle(&header, cursor).await;
+            while cursor < header.index && !is_idle {
                 let Some(mut entries) = self.read(cursor, header.index).await else {
                     tracing::warn!(region, "the log after {cursor} is gone, so the backup has a gap and needs a checkpoint");
                     cursor = self.node.state.header()?.index;
@@ -255,7 +258,7 @@ impl Backup<'_> {
                     marks.needed.fetch_max(cursor.0, Relaxed);
                 }
             }
-            marker.mark_cut(&header).await?;
+            marker.mark_cut(&header, cursor).await?;
             marks.uploaded.store(cursor.0, Relaxed);
             if marks.needed.load(Relaxed) == 0 {
                 self.node.observations.backup_troubles().remove(region);

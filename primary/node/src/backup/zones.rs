@@ -1,16 +1,22 @@
 //! Ties the backup of one zone to those of the others, by marks in its bucket (law 42). A volume with one zone gets none.
 
 use super::upload::Failure;
+use bytes::Bytes;
 use farshore_backup::{ZoneMark, zone_root};
 use farshore_control::Deployment;
 use farshore_meta::Header;
 use farshore_objects::Bucket;
 use farshore_primary::Node;
-use farshore_types::zone::ZoneId;
+use farshore_types::zone::{ZoneChange, ZoneId};
+use farshore_types::{Control, LogIndex, SharedBody};
 use farshore_wire::admin::AdminCall;
 
 /// The content of a mark's object (law 26).
 const FORMAT: &str = "format-1";
+/// The version from which a state may be marked for a later cut than it has entered.
+const IDLE_MARKS_SINCE: u32 = 4;
+/// An idle zone uploads its log after so many cuts, long before its nodes would drop these entries.
+const IDLE_CUTS_MAX: u64 = 1024;
 
 /// What stands for the volume in the names of this node's backup.
 pub fn root(node: &Node) -> String {
@@ -51,10 +57,27 @@ impl<'a> Marker<'a> {
         Ok(())
     }
 
-    /// Marks the last cut of a state.
-    pub async fn mark_cut(&mut self, header: &Header) -> Result<(), Failure> {
+    /// Whether the zone has done nothing since the last marked state, which is at `uploaded`, but enter a few cuts. That state is then the
+    /// zone at these cuts too, so a mark for it takes the place of a segment and its confirmation.
+    pub async fn is_idle(&self, header: &Header, uploaded: LogIndex) -> bool {
+        let is_marked = matches!(self.last_cut, Some(ZoneMark::Cut { index, .. }) if index == uploaded.0);
+        let count = header.index.0.saturating_sub(uploaded.0);
+        if header.version < IDLE_MARKS_SINCE || !is_marked || !(1..=IDLE_CUTS_MAX).contains(&count) {
+            return false;
+        }
+        let Some((_, entries)) = self.node.canonical_after(uploaded, count).await else { return false };
+        let only_enters = |canonical: &Bytes| {
+            let body = farshore_meta::decode_entry(canonical).map(|entry| entry.body);
+            matches!(body, Ok(SharedBody::Control(Control::Zone(ZoneChange::Enter { freeze: None, .. }))))
+        };
+        entries.len() as u64 == count && entries.iter().all(only_enters)
+    }
+
+    /// Marks the last cut of a state. The log is `uploaded` up to that state, unless the zone [is idle](Marker::is_idle).
+    pub async fn mark_cut(&mut self, header: &Header, uploaded: LogIndex) -> Result<(), Failure> {
         let entered = header.zones.map(|own| own.entered).filter(|entered| entered.cut.rank.failovers == self.failovers);
-        let mark = entered.map(|it| ZoneMark::Cut { failovers: self.failovers, index: it.index.0, cut: it.cut.index.0 });
+        let mark =
+            entered.map(|it| ZoneMark::Cut { failovers: self.failovers, index: it.index.min(uploaded).0, cut: it.cut.index.0 });
         if let Some(mark) = mark.filter(|mark| self.last_cut != Some(*mark)) {
             self.put(mark).await?;
             self.last_cut = Some(mark);

@@ -212,3 +212,22 @@ fn law_42_plain_dumps_and_a_pruned_backup_have_all_zones_and_the_backup_follows_
     wait_for("a moment of the new history", 2 * SOON, || windows(&world).pop().filter(|window| window.1 > lost_us));
     assert_eq!(restore_beside(&world, "after"), 6);
 }
+
+#[test]
+fn law_42_an_idle_zone_backs_up_only_marks_and_is_restored_from_them() {
+    fuse::require_fuse();
+    let world = start_from(3, || topology::made(SMALL) + &backup_to(MIRROR).replace("3s", "1h"));
+    let source = mount(&world, "demo");
+    (0..6).for_each(|number| write(source.path(), number));
+    let list_now = || {
+        let (_, at_us) = now();
+        wait_busy(&world, "the present to be listed", || is_listed(&world, at_us));
+        ["log", "cut"].map(|folder| of_zone_2(&world, folder).len())
+    };
+    list_now();
+    let (before, after) = (list_now(), list_now());
+    assert!(after[0] == before[0] && after[1] > before[1], "segments and marks: {before:?}, and then {after:?}");
+    source.unmount();
+    world.kill_region(PRIMARY);
+    assert_eq!(restore_beside(&world, "restored"), 6);
+}
