@@ -89,11 +89,14 @@ impl Cp {
             privileged: self.privileged,
             ..options
         };
+        let copy = |item: &Item| {
+            let job = Job::new(Command::Cp, item.source.clone(), self.destination.clone(), options.clone(), self.monitor.clone());
+            run::run(job, self.pairs(item))
+        };
         let copying = async {
-            for item in items {
-                let job =
-                    Job::new(Command::Cp, item.source.clone(), self.destination.clone(), options.clone(), self.monitor.clone());
-                run::run(job, self.pairs(item)).await?;
+            // A directory has that many files under way by itself, and may go to the same place as the next.
+            for together in items.chunk_by(|one, next| one.entry.kind != Kind::Directory && next.entry.kind != Kind::Directory) {
+                stream::iter(together).map(Ok).try_for_each_concurrent(usize::from(FILES_AT_ONCE.get()), copy).await?;
             }
             Ok(())
         };
