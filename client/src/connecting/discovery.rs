@@ -39,11 +39,12 @@ pub async fn volume_record(client: &AdminClient, access: &TokenAccess) -> Result
     Ok(record)
 }
 
-/// Puts the primary and the responsive nodes first. A client tries the nodes in order, and each node that hangs costs a timeout.
+/// Puts the primary, its leader and the responsive nodes first. A client tries the nodes in order. Each follower costs three round trips, and
+/// each node that hangs a timeout.
 pub fn responsive_first(clusters: &mut [ClusterEndpoints], found: &Discovery) {
     clusters.sort_by_key(|cluster| cluster.region != found.primary);
     for cluster in clusters {
-        cluster.nodes.sort_by_key(|node| !found.responsive.contains(node));
+        cluster.nodes.sort_by_key(|node| (found.leader.as_ref() != Some(node), !found.responsive.contains(node)));
     }
 }
 
@@ -91,7 +92,11 @@ mod tests {
             |region: &str| ClusterEndpoints { region: region.into(), nodes: vec![format!("{region}1"), format!("{region}2")] };
         let mut clusters = ["a", "b"].map(cluster);
         let responsive = vec!["a1".into(), "b2".into()];
-        responsive_first(&mut clusters, &Discovery { primary: "b".into(), rank: Default::default(), responsive, leader: None });
-        assert_eq!(clusters.map(|cluster| cluster.nodes).concat(), ["b2", "b1", "a1", "a2"]);
+        let found = Discovery { primary: "b".into(), rank: Default::default(), responsive, leader: None };
+        responsive_first(&mut clusters, &found);
+        assert_eq!(clusters.clone().map(|cluster| cluster.nodes).concat(), ["b2", "b1", "a1", "a2"]);
+        let responsive = vec!["b1".into(), "b2".into()];
+        responsive_first(&mut clusters, &Discovery { responsive, leader: Some("b1".into()), ..found });
+        assert_eq!(clusters[0].nodes, ["b1", "b2"]);
     }
 }
