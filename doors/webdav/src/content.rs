@@ -12,7 +12,7 @@ use farshore_client::{FsError, Volume};
 use farshore_server::{Access, Draft, Expected, Reader, names};
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
 use futures::FutureExt;
-use futures::future::ready;
+use futures::future::{OptionFuture, ready};
 use std::fmt;
 use std::io::SeekFrom;
 
@@ -29,7 +29,13 @@ fn unused<T: Send + 'static>() -> FsFuture<'static, T> {
 
 async fn open(visit: &Visit, path: &[Vec<u8>]) -> FsResult<Reader> {
     let (name, above) = path.split_last().ok_or(DavError::NotFound)?;
-    let reader = visit.of(Reader::find(&visit.volume, visit.directory(above).await?, name).await)?.ok_or(DavError::NotFound)?;
+    let seen = visit.seen.get().and_then(Option::as_ref).filter(|_| visit.saw_file() && path == visit.asked.target);
+    let opened = OptionFuture::from(seen.map(|attr| Reader::open(&visit.volume, attr.ino))).await;
+    // Another file may have replaced the one that was seen.
+    let reader = match opened.filter(|opened| !opened.as_ref().is_err_and(FsError::is_missing)) {
+        Some(opened) => visit.of(opened)?,
+        None => visit.of(Reader::find(&visit.volume, visit.directory(above).await?, name).await)?.ok_or(DavError::NotFound)?,
+    };
     visit.of(visit.actor.check(&visit.volume, &reader.attr, Use::Read).await).map(|()| reader)
 }
 
