@@ -1,6 +1,7 @@
 //! What crosses the boundary to C: errors and panics as errno values, strings and buffers.
 
 use farshore_client::FsError;
+use farshore_client::internal::THREAD_IDLE_MAX;
 use std::cell::RefCell;
 use std::ffi::{CStr, CString, c_char};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -12,7 +13,12 @@ const WORKERS_MAX: usize = 8;
 
 static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
     let workers = std::thread::available_parallelism().map_or(1, usize::from).clamp(2, WORKERS_MAX);
-    Builder::new_multi_thread().worker_threads(workers).thread_name("farshore").enable_all().build()
+    Builder::new_multi_thread()
+        .worker_threads(workers)
+        .thread_name("farshore")
+        .thread_keep_alive(THREAD_IDLE_MAX)
+        .enable_all()
+        .build()
 });
 
 thread_local! {

@@ -97,7 +97,7 @@ fn runtime(command: &Command) -> std::io::Result<tokio::runtime::Runtime> {
         Command::Sync(args) => builder.worker_threads(processors).max_blocking_threads(2 * usize::from(args.threads) + 2),
         _ => builder.worker_threads(processors.div_ceil(2)),
     };
-    builder.enable_all().build()
+    builder.thread_keep_alive(farshore_client::internal::THREAD_IDLE_MAX).enable_all().build()
 }
 
 /// Keeps Linux from giving this process transparent huge pages, as Redis does. gRPC reserves the length that a message claims. With huge pages
@@ -200,5 +200,29 @@ async fn run(command: Command) -> Done {
         Command::Bucket(args) => commands::bucket::run(args).await,
         Command::Console(args) => commands::console::run(args).await,
         Command::History(args) => commands::history::run(args).await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::{Arc, Barrier};
+    use std::thread;
+
+    #[test]
+    fn law_27_a_trickle_of_blocking_calls_does_not_keep_the_threads_of_a_burst() {
+        const BURST: usize = 64;
+        let runtime = runtime(&args::parse_from(["farshore", "mount", "demo", "point"].map(Into::into).into()).unwrap()).unwrap();
+        let all_run = Arc::new(Barrier::new(BURST));
+        let begin = |all_run: Arc<Barrier>| runtime.spawn_blocking(move || (all_run.wait(), thread::current().id()).1);
+        let burst = Vec::from_iter(std::iter::repeat_n(all_run, BURST).map(begin));
+        let burst: Vec<_> = burst.into_iter().map(|call| runtime.block_on(call).unwrap()).collect();
+        let call = |_| {
+            thread::sleep(std::time::Duration::from_millis(20));
+            runtime.block_on(runtime.spawn_blocking(|| thread::current().id())).unwrap()
+        };
+        let later = Vec::from_iter((0..2 * BURST).map(call));
+        let kept = burst.iter().filter(|thread| later[BURST..].contains(thread)).count();
+        assert!(kept < BURST / 2, "{kept} threads");
     }
 }

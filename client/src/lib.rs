@@ -107,6 +107,10 @@ pub mod internal {
     pub use crate::warmup::{CacheAction, CacheFigures, CacheReport, CacheRequest, CacheStart, CacheTarget, CacheWork};
     pub use crate::worker::{DEFAULT_SLOTS, Worker, WorkerError, WorkerOptions};
 
+    /// How long a runtime should keep a thread for blocking calls that has no work. Tokio uses its threads in turn, so with its own 10 s a
+    /// few calls a second keep all that a burst has ever started. Each holds on to megabytes that it has allocated.
+    pub const THREAD_IDLE_MAX: std::time::Duration = std::time::Duration::from_millis(100);
+
     pub mod connecting {
         pub use crate::connecting::{
             Placement, SCHEME, TokenAccess, VolumeUrl, any_volume, hostname, nearer_region, responsive_first, token_credentials,

@@ -280,12 +280,14 @@ impl Volume {
         }
         let read = |(block, ranges): (BlockRef, Vec<CopyRange>)| async move {
             let needed = Vec::from_iter(ranges.iter().map(|range| range.inside as u32..(range.inside + range.length) as u32));
-            Ok::<_, BlockError>((self.blocks.read_needed((block, 0..block.key.size), needed, Access::Sequential).await?, ranges))
+            let (start, end) = needed.iter().fold((u32::MAX, 0), |(start, end), it| (start.min(it.start), end.max(it.end)));
+            let data = self.blocks.read_needed((block, start..end), needed, Access::Sequential).await?;
+            Ok::<_, BlockError>((start as usize, data, ranges))
         };
         let mut blocks = futures::stream::iter(by_block).map(read).buffer_unordered(PARALLEL_MAX);
-        while let Some((data, ranges)) = blocks.try_next().await? {
+        while let Some((start, data, ranges)) = blocks.try_next().await? {
             for CopyRange { at, length, inside } in ranges {
-                visible[at..at + length].copy_from_slice(&data[inside..inside + length]);
+                visible[at..at + length].copy_from_slice(&data[inside - start..][..length]);
             }
         }
         Ok(visible.freeze())
