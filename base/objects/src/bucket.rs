@@ -125,6 +125,9 @@ pub trait Bucket: Send + Sync + 'static + Debug {
         None
     }
 
+    /// Does now what would delay a read of this object, which the caller expects soon. That read reports any failure.
+    async fn prepare_read(&self, _: &str) {}
+
     /// Where the service keeps the object of this name; `None` if the service cannot be asked to copy it. Sends no request.
     #[cfg(feature = "s3")]
     fn locate(self: std::sync::Arc<Self>, name: &str) -> Option<crate::Located> {

@@ -144,6 +144,10 @@ impl Bucket for Limited {
         Some(plain)
     }
 
+    async fn prepare_read(&self, name: &str) {
+        self.bucket.prepare_read(name).await;
+    }
+
     fn url(&self) -> &str {
         self.bucket.url()
     }

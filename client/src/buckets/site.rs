@@ -170,6 +170,12 @@ impl Site {
         }
     }
 
+    /// Has the reads of these blocks signed, if they need that.
+    pub async fn prepare_reads(&self, blocks: &[BlockRef]) {
+        let prepare = async |block: &BlockRef| self.bucket.prepare_read(&object_name(&self.volume, &block.key)).await;
+        futures::future::join_all(blocks.iter().map(prepare)).await;
+    }
+
     /// All that the token may read in a window of a block, from a node: where the pieces lie, and their bytes. They include the `needed` ones.
     pub async fn get_pieces(
         &self,

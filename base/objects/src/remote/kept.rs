@@ -13,7 +13,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use farshore_types::Locked;
 use futures::future::BoxFuture;
+use quick_cache::sync::GuardResult;
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -32,7 +34,8 @@ pub(crate) fn open(
     keeper: Arc<dyn Keeper>,
 ) -> Result<Arc<dyn Bucket>, BucketError> {
     let signatures = quick_cache::sync::Cache::new(SIGNATURES_MAX);
-    let kept = limited(url, Arc::new(Kept { keeper, bearer: Bearer::new(url, connections)?, signatures }));
+    let kept =
+        limited(url, Arc::new(Kept { keeper, bearer: Bearer::new(url, connections)?, signatures, is_signing: false.into() }));
     Ok(match own {
         Some(own) => Arc::new(OwnOrKept { own, kept, refused_at: Mutex::default() }),
         None => kept,
@@ -45,6 +48,8 @@ struct Kept {
     bearer: Bearer,
     /// By the names of their objects, with the time at which each was asked for. No wall clock counts.
     signatures: quick_cache::sync::Cache<String, (Arc<Presigned>, Instant)>,
+    /// Whether the nodes seem to sign reads. Where they transfer all objects themselves, no read can be prepared.
+    is_signing: AtomicBool,
 }
 
 impl Kept {
@@ -94,6 +99,7 @@ impl Kept {
                 (Reply::Signed(signed), _) => {
                     let signed = (Arc::new(signed), asked);
                     self.signatures.insert(name.to_owned(), signed.clone());
+                    self.is_signing.store(true, Relaxed);
                     signed
                 }
                 relayed => return self.object(name, relayed),
@@ -164,6 +170,17 @@ impl Bucket for Kept {
 
     async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError> {
         Ok(None)
+    }
+
+    async fn prepare_read(&self, name: &str) {
+        if !self.is_signing.load(Relaxed) {
+            return;
+        }
+        let GuardResult::Guard(vacancy) = self.signatures.get_value_or_guard(name, Some(Duration::ZERO)) else { return };
+        match (Instant::now(), self.ask(name, Operation::Head, Bytes::new(), true).await) {
+            (asked, Ok((Reply::Signed(signed), _))) => drop(vacancy.insert((Arc::new(signed), asked))),
+            _ => self.is_signing.store(false, Relaxed),
+        }
     }
 
     fn url(&self) -> &str {

@@ -124,6 +124,10 @@ impl Bucket for ObservedBucket {
         self.bucket.clone().locate(name)
     }
 
+    async fn prepare_read(&self, name: &str) {
+        self.bucket.prepare_read(name).await;
+    }
+
     fn url(&self) -> &str {
         self.bucket.url()
     }

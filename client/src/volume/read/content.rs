@@ -12,6 +12,7 @@ use crate::volume::names::queries::ask_slices;
 use crate::volume::table::OpenInode;
 use bytes::{Bytes, BytesMut};
 use farshore_macros::boxed;
+use farshore_objects::keeper::SMALL_BYTES;
 use farshore_types::pack::{MAX_PACKED_BYTES, looks_packed};
 use farshore_types::{CHUNK_SIZE, ExtentView, InodeFlags, Locked, Query, QueryReply};
 use futures::StreamExt;
@@ -21,6 +22,8 @@ use std::time::Instant;
 
 /// Blocks fetched at once for one read.
 const PARALLEL_MAX: usize = 8;
+/// Most blocks beyond the readahead whose reads are signed in advance.
+const SIGNED_AHEAD: usize = 16;
 /// Most bytes that one read returns. The caller reads again for more.
 pub const READ_MAX: u32 = 16 << 20;
 
@@ -245,8 +248,14 @@ impl Volume {
                     return;
                 }
                 let mut asked = BTreeSet::new();
-                let sources = segments(views, from, to, block_size).into_iter().flatten().filter_map(|segment| segment.source);
-                sources.filter(|(block, _)| asked.insert(*block)).for_each(|(block, _)| blocks.read_ahead(block, begin.clone()));
+                let mut new_in = |from, to| {
+                    let sources = segments(views, from, to, block_size).into_iter().flatten().filter_map(|it| it.source);
+                    Vec::from_iter(sources.map(|(block, _)| block).filter(|block| asked.insert(*block)))
+                };
+                let (now, rest) = (new_in(from, to), new_in(to, CHUNK_SIZE as u32));
+                let is_signed = |block: &BlockRef| block.key.size as usize > SMALL_BYTES && !block.key.slice.is_imported();
+                let later: Arc<[BlockRef]> = rest.into_iter().filter(is_signed).take(SIGNED_AHEAD).collect();
+                now.into_iter().for_each(|block| blocks.read_ahead(block, later.clone(), begin.clone()));
             };
             if let Some(views) = self.known_slices(handle.inode(), chunk) {
                 read(&views);

@@ -326,7 +326,13 @@ impl Blocks {
 
     /// Reads a block into memory before a reader asks for it: from the disk cache, from the group, or from a bucket once a slot is free.
     /// Never waits. Before a fetch it calls `begin`, which returns a guard to keep meanwhile, or `None` if the block is no longer wanted.
-    pub fn read_ahead(self: &Arc<Self>, block: BlockRef, begin: impl FnOnce() -> Option<Arc<()>> + Send + 'static) {
+    /// If a bucket must be asked, the reads of the `later` blocks are signed meanwhile.
+    pub fn read_ahead(
+        self: &Arc<Self>,
+        block: BlockRef,
+        later: Arc<[BlockRef]>,
+        begin: impl FnOnce() -> Option<Arc<()>> + Send + 'static,
+    ) {
         if self.memory.get(&block).is_some() || self.pieces.is_withheld(&block) {
             return;
         }
@@ -340,6 +346,10 @@ impl Blocks {
             let Ok(_queued) = this.queued.try_acquire() else { return };
             // Each member has a queue of its own. With common slots, the busiest member would leave the others idle.
             let origin = this.origin(&block);
+            if origin == Origin::Buckets && !later.is_empty() {
+                let first = this.remote.stores.first();
+                tokio::spawn(async move { first.prepare_reads(&later).await });
+            }
             let slot = if origin == Origin::Buckets { Some(this.ahead.take().await) } else { None };
             if let Some(_in_flight) = begin() {
                 // A later read of the block reports an error.

@@ -309,8 +309,8 @@ async fn a_block_waits_for_the_line_and_is_read_ahead_if_its_reader_still_comes(
     let (blocks, _) = blocks(bucket.clone(), Arc::new(MemoryBucket::new("two")));
     let (abandoned, wanted) = (store(&bucket, 1, b"abandoned").await, store(&bucket, 2, b"wanted").await);
     let all_slots: Vec<_> = std::iter::from_fn(|| blocks.ahead.try_take()).collect();
-    blocks.read_ahead(abandoned, || None);
-    blocks.read_ahead(wanted, || Some(Arc::new(())));
+    blocks.read_ahead(abandoned, Arc::default(), || None);
+    blocks.read_ahead(wanted, Arc::default(), || Some(Arc::new(())));
     tokio::task::yield_now().await;
     drop(all_slots);
     let arrives = async {
