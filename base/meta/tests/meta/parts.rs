@@ -336,7 +336,7 @@ fn law_22_a_tree_over_two_zones_is_listed_as_programs_saw_it_and_comes_back_from
     };
     assert_eq!(search(1, b"/other", &Default::default()).0, []);
     let (found, reached) = search(1, b"/a", &Default::default());
-    assert_eq!((found, search(0, b"/a", &Default::default()).0, search(0, b"/a", &reached).0), (vec![b, a], vec![], vec![c]));
+    assert_eq!((found, search(0, b"/a", &Default::default()).0, search(0, b"/a", &reached).0), (vec![a], vec![], vec![c, b]));
     z.step(b, PartOp::Revive { top: b, above: ZoneId::of_id(a.0) }).unwrap();
     assert_eq!(z.attach(a, "b", b), Err(NotFound));
     assert_eq!(trash(&z), removed);

@@ -221,7 +221,7 @@ fn law_42_an_idle_zone_backs_up_only_marks_and_is_restored_from_them() {
     (0..6).for_each(|number| write(source.path(), number));
     let list_now = || {
         let (_, at_us) = now();
-        wait_busy(&world, "the present to be listed", || is_listed(&world, at_us));
+        wait_busy(&world, "the present to be listed", || windows(&world).last().is_some_and(|window| window.1 > at_us));
         ["log", "cut"].map(|folder| of_zone_2(&world, folder).len())
     };
     list_now();
